@@ -94,8 +94,8 @@ pub(crate) struct Step {
     pub(crate) shard: ShardId,
     pub(crate) enters: Option<NodeId>,
     pub(crate) leaves: Vec<NodeId>,
-    /// They were to leave, and do not. Unless a move is given up, they may not have a whole copy.
-    pub(crate) stays: Vec<NodeId>,
+    /// They were to leave, and stand so instead.
+    pub(crate) stays: Vec<(NodeId, Standing)>,
     pub(crate) why: Why,
 }
 
@@ -130,6 +130,10 @@ pub(crate) fn plan(sites: &[Site], shards: &[Copies], limits: Limits) -> Vec<Ste
 }
 
 impl Copies {
+    fn with(&self, standing: Standing) -> impl Iterator<Item = NodeId> {
+        self.copies.iter().filter(move |(_, is)| *is == standing).map(|(node, _)| *node)
+    }
+
     fn has(&self, node: NodeId) -> bool {
         self.copies.iter().any(|(copy, _)| *copy == node)
     }
@@ -191,10 +195,9 @@ impl<'a> Board<'a> {
 
     /// A move to a node that cannot take part in it is undone.
     fn give_up(&self, shard: &Copies) -> Option<Step> {
-        let with = |standing| shard.copies.iter().filter(move |(_, is)| *is == standing).map(|(node, _)| *node);
         let is_hopeless = |node: NodeId| self.is_dead(node) || self.is_leaving(node);
-        let leaves: Vec<NodeId> = with(Standing::Incoming).filter(|node| is_hopeless(*node)).collect();
-        let stays = with(Standing::Outgoing).collect();
+        let leaves: Vec<NodeId> = shard.with(Standing::Incoming).filter(|node| is_hopeless(*node)).collect();
+        let stays = shard.with(Standing::Outgoing).map(|node| (node, Standing::Voter)).collect();
         if !leaves.is_empty() {
             Reached::MoveGivenUp.note();
         }
@@ -203,13 +206,14 @@ impl<'a> Board<'a> {
 
     /// Who was to leave stays for one that is lost: it may be the copy that the group has in its stead.
     fn keep(&self, shard: &Copies) -> Option<Step> {
-        let with = |standing| shard.copies.iter().filter(move |(_, is)| *is == standing).map(|(node, _)| *node);
-        let lost = with(Standing::Voter).find(|node| self.health(*node) == Health::Lost)?;
+        let lost = shard.with(Standing::Voter).find(|node| self.health(*node) == Health::Lost)?;
         let is_due = self.has_majority(shard)
-            && with(Standing::Incoming).next().is_none()
-            && with(Standing::Outgoing).next().is_some()
-            && with(Standing::Outgoing).all(|node| self.health(node) != Health::Away);
-        let stays = with(Standing::Outgoing).filter(|node| !self.is_dead(*node)).collect();
+            && shard.with(Standing::Incoming).next().is_none()
+            && shard.with(Standing::Outgoing).next().is_some()
+            && shard.with(Standing::Outgoing).all(|node| self.health(node) != Health::Away);
+        // It may have been given up on its way, before it had a whole copy.
+        let alive = shard.with(Standing::Outgoing).filter(|node| !self.is_dead(*node));
+        let stays = alive.map(|node| (node, Standing::Incoming)).collect();
         is_due.then_some(Step { shard: shard.shard, enters: None, leaves: vec![lost], stays, why: Why::Replaced })
     }
 

@@ -2,7 +2,7 @@
 
 use base::{NodeId, Planted, ShardId};
 
-use super::plan::{Copies, Standing, Step, Why};
+use super::plan::{Copies, Standing, Step};
 use crate::metadata::proto::replica_record::State;
 use crate::metadata::proto::{ReplicaRecord, ShardRecord};
 
@@ -19,8 +19,12 @@ pub(crate) fn after(record: &ShardRecord, step: &Step) -> ShardRecord {
         let node = NodeId(replica.node_id);
         if step.leaves.contains(&node) {
             replica.set_state(State::Outgoing);
-        } else if step.stays.contains(&node) {
-            replica.set_state(if step.why == Why::GivenUp { State::Voter } else { State::Incoming });
+        } else if let Some((_, standing)) = step.stays.iter().find(|(stays, _)| *stays == node) {
+            replica.set_state(match standing {
+                Standing::Voter => State::Voter,
+                Standing::Incoming => State::Incoming,
+                Standing::Outgoing => State::Outgoing,
+            });
         }
     }
     if let Some(node) = step.enters {
@@ -62,6 +66,7 @@ pub(crate) fn copies(record: &ShardRecord, wanted: usize) -> Copies {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::placement::plan::Why;
 
     #[test]
     fn a_node_that_comes_back_has_another_replica() {
@@ -84,7 +89,8 @@ mod tests {
         let nodes: Vec<_> = record.replicas.iter().map(|replica| (replica.node_id, replica.generation)).collect();
         assert_eq!(nodes, [(1, 0), (2, 0), (3, 2)]);
         // Undone, nothing is left of it.
-        let undo = Step { enters: None, leaves: vec![NodeId(4)], stays: vec![NodeId(3)], ..step(3, 4) };
+        let undo =
+            Step { enters: None, leaves: vec![NodeId(4)], stays: vec![(NodeId(3), Standing::Voter)], ..step(3, 4) };
         let undone = settled(&after(&after(&first, &step(3, 4)), &undo));
         assert_eq!(undone.replicas, first.replicas);
     }
@@ -98,7 +104,7 @@ mod tests {
             replicas: [&rest[..], &[replica(3, third), replica(4, fourth)]].concat(),
             ..ShardRecord::default()
         };
-        let (leaves, stays) = (vec![NodeId(3)], vec![NodeId(4)]);
+        let (leaves, stays) = (vec![NodeId(3)], vec![(NodeId(4), Standing::Incoming)]);
         let step = Step { shard: ShardId(3), enters: None, leaves, stays, why: Why::Replaced };
         let after = after(&record(State::Voter, State::Outgoing), &step);
         assert_eq!(after.replicas, record(State::Outgoing, State::Incoming).replicas);

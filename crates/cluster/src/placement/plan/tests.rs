@@ -21,7 +21,9 @@ fn shard(id: u32, nodes: &[u64]) -> Copies {
 
 /// What the leader of the shard makes of a step, all at once.
 fn carry_out(shard: &mut Copies, step: &Step) {
-    shard.copies.iter_mut().filter(|(node, _)| step.stays.contains(node)).for_each(|copy| copy.1 = Standing::Voter);
+    for stays in &step.stays {
+        shard.copies.iter_mut().filter(|(node, _)| *node == stays.0).for_each(|copy| *copy = *stays);
+    }
     shard.copies.retain(|(node, _)| !step.leaves.contains(node));
     shard.copies.extend(step.enters.map(|node| (node, Standing::Voter)));
     settle(shard);
@@ -187,8 +189,13 @@ fn a_move_to_a_dead_node_is_undone() {
     let mut moving = shard(1, &[1, 2, 3, 4]);
     (moving.copies[2].1, moving.copies[3].1) = (Standing::Outgoing, Standing::Incoming);
     let steps = plan(&all, &[moving], LIMITS);
-    let undone =
-        Step { shard: ShardId(1), enters: None, leaves: vec![NodeId(4)], stays: vec![NodeId(3)], why: Why::GivenUp };
+    let undone = Step {
+        shard: ShardId(1),
+        enters: None,
+        leaves: vec![NodeId(4)],
+        stays: vec![(NodeId(3), Standing::Voter)],
+        why: Why::GivenUp,
+    };
     assert_eq!(steps, [undone]);
 }
 
@@ -200,8 +207,13 @@ fn who_was_to_leave_stays_for_one_that_is_lost() {
     all[0].health = Health::Away;
     assert_eq!(plan(&all, &[leaving.clone()], LIMITS), []);
     all[0].health = Health::Lost;
-    let kept =
-        Step { shard: ShardId(1), enters: None, leaves: vec![NodeId(1)], stays: vec![NodeId(4)], why: Why::Replaced };
+    let kept = Step {
+        shard: ShardId(1),
+        enters: None,
+        leaves: vec![NodeId(1)],
+        stays: vec![(NodeId(4), Standing::Incoming)],
+        why: Why::Replaced,
+    };
     assert_eq!(plan(&all, std::slice::from_ref(&leaving), LIMITS), std::slice::from_ref(&kept));
     all[3].health = Health::Away;
     assert_eq!(plan(&all, std::slice::from_ref(&leaving), LIMITS), [], "it may come back");
