@@ -35,6 +35,10 @@ use base::Planted;
 use case::Case;
 use clap::Parser;
 
+/// The server's own.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 #[derive(Parser, Clone, Debug)]
 #[command(name = "sim", about = "Simulates small clusters under faults, each from one seed")]
 struct Args {
