@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use flate2::Compression;
-use flate2::read::GzDecoder;
+use flate2::bufread::GzDecoder;
 use flate2::write::GzEncoder;
 use http::{HeaderMap, HeaderValue, Response, StatusCode};
 use http_body::{Body, Frame, SizeHint};
@@ -25,6 +25,10 @@ const PREFIX_BYTES: usize = 5;
 
 /// Larger messages are sent behind their prefix instead of being copied after it.
 const COPY_BYTES_MAX: usize = 16 << 10;
+
+/// Smaller answers go as they are, which gRPC leaves to the sender of each message. SDKs ask for gzip unless told
+/// otherwise, and setting up a compressor costs more than all else that a small call needs.
+const COMPRESSED_BYTES_MIN: usize = 4 << 10;
 
 /// The units of `grpc-timeout`, in nanoseconds.
 const TIMEOUT_UNITS: [(u8, u64); 6] = [
@@ -44,7 +48,7 @@ pub(crate) enum Encoding {
 }
 
 impl Encoding {
-    /// The encoding of the request's message, which the response uses too.
+    /// The encoding of the request's message, which a large response uses too.
     pub(crate) fn of_request(headers: &HeaderMap) -> Result<Self, Status> {
         match headers.get("grpc-encoding").map(HeaderValue::as_bytes) {
             None | Some(b"" | b"identity") => Ok(Self::Identity),
@@ -177,11 +181,11 @@ fn compress(message: &[u8]) -> Result<Bytes, Status> {
 /// The response that carries an encoded message.
 pub(crate) fn response(message: Bytes, encoding: Encoding) -> Response<ResponseBody> {
     let (flag, message) = match encoding {
-        Encoding::Identity => (0, message),
-        Encoding::Gzip => match compress(&message) {
+        Encoding::Gzip if message.len() >= COMPRESSED_BYTES_MIN => match compress(&message) {
             Ok(compressed) => (1, compressed),
             Err(status) => return failure(&status),
         },
+        Encoding::Identity | Encoding::Gzip => (0, message),
     };
     let Ok(length) = u32::try_from(message.len()) else {
         return failure(&Status::internal("grpc: the response is larger than a message can be"));

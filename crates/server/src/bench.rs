@@ -103,6 +103,9 @@ struct Args {
     /// Connections to each address.
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     connections: u32,
+    /// Compress requests and take compressed answers, as recent SDKs do unless told otherwise.
+    #[arg(long)]
+    gzip: bool,
     /// Without sticky queues: each workflow task carries the whole history.
     #[arg(long)]
     no_sticky: bool,

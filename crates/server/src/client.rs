@@ -13,6 +13,7 @@ use http::uri::PathAndQuery;
 use hyper_util::rt::TokioIo;
 use prost::Message;
 use rustls::ClientConfig;
+use tonic::codec::CompressionEncoding::Gzip;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status};
 use tonic_prost::ProstCodec;
@@ -64,6 +65,11 @@ impl Client {
         let channel = endpoint(address)?.connect_with_connector_lazy(connector);
         let grpc = tonic::client::Grpc::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
         Ok(Self { grpc, heard, metadata: None })
+    }
+
+    /// Compresses requests, and takes compressed answers.
+    pub(crate) fn with_gzip(self) -> Self {
+        Self { grpc: self.grpc.send_compressed(Gzip).accept_compressed(Gzip), ..self }
     }
 
     /// Sends a number along with every call.

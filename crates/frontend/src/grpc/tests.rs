@@ -84,3 +84,15 @@ fn large_messages_are_not_copied() {
     };
     assert_eq!((first.len(), second.as_ptr()), (PREFIX_BYTES, message.as_ptr()));
 }
+
+#[test]
+fn only_large_answers_are_compressed() {
+    for (bytes, flag) in [(0, 0), (COMPRESSED_BYTES_MIN - 1, 0), (COMPRESSED_BYTES_MIN, 1)] {
+        let message = Bytes::from(vec![7; bytes]);
+        let (head, body) = response(message.clone(), Encoding::Gzip).into_parts();
+        let ResponseBody::Message { first, .. } = body else { panic!("a message") };
+        assert_eq!(head.headers["grpc-encoding"], "gzip");
+        assert_eq!(first[0], flag, "{bytes} bytes");
+        assert_eq!(read(&first, 99, Encoding::Gzip, bytes).expect("reads"), message);
+    }
+}

@@ -46,10 +46,11 @@ impl Remote {
         let mut clients = Vec::new();
         for _ in 0..*connections {
             for address in addresses {
-                clients.push(match &tls {
+                let client = match &tls {
                     Some(tls) => Client::over_tls(address, Arc::clone(tls))?,
                     None => Client::lazy(address)?,
-                });
+                };
+                clients.push(if args.gzip { client.with_gzip() } else { client });
             }
         }
         Ok(Self {
