@@ -19,7 +19,7 @@ pub struct Config {
     pub pipeline_depth: usize,
     /// Of the node: runs kept in memory. Those with a started workflow task are kept beyond it.
     pub cache_runs_max: usize,
-    /// Of the node: runs kept in memory after they have closed, for those who wait for the end.
+    /// Of the node: runs kept in memory that are closed or deleted, for those who wait for the end or read them.
     pub cache_closed_runs_max: usize,
     /// Of the node: bytes of state and of recent history kept in memory, by estimate.
     pub cache_bytes_max: usize,

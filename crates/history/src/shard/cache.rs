@@ -5,6 +5,7 @@
 //! nothing that lives in memory alone; otherwise a reload would show the past.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::mem;
 
 use base::Timestamp;
 use bytes::Bytes;
@@ -13,7 +14,8 @@ use execution::workflow::{RowKey, State};
 use crate::Config;
 use crate::run::{RunKey, WorkflowKey};
 
-/// Entries looked at in one eviction, so that a cache full of pinned runs costs little.
+/// Entries looked at in one eviction, unless more have come since the last: a cache full of pinned runs costs little,
+/// and none is filled faster than it is emptied.
 const EVICTION_PROBES: usize = 32;
 /// A run that was used this many uses ago is near enough to the end of the order.
 const TOUCH_SLACK: u64 = 32;
@@ -133,8 +135,11 @@ pub(super) struct Cache {
     order: BTreeMap<u64, RunKey>,
     bytes: usize,
     clock: u64,
-    /// Runs that closed, oldest first. Some may be gone.
+    /// Runs that are closed or deleted, oldest first. Some may be gone.
     closed: VecDeque<RunKey>,
+    /// How many were inserted, and how many were added to `closed`, since the last eviction.
+    newly_inserted: usize,
+    newly_closed: usize,
     currents: HashMap<WorkflowKey, Current>,
     currents_order: VecDeque<(u64, WorkflowKey)>,
 }
@@ -150,6 +155,8 @@ impl Cache {
             bytes: 0,
             clock: 0,
             closed: VecDeque::new(),
+            newly_inserted: 0,
+            newly_closed: 0,
             currents: HashMap::new(),
             currents_order: VecDeque::new(),
         }
@@ -199,6 +206,7 @@ impl Cache {
 
     pub(super) fn insert(&mut self, run: RunKey, mut entry: Entry) {
         self.remove(&run);
+        self.newly_inserted += 1;
         self.clock += 1;
         entry.used = self.clock;
         self.bytes += entry.bytes();
@@ -206,9 +214,10 @@ impl Cache {
         self.runs.insert(run, Box::new(entry));
     }
 
-    /// The run has closed: hardly anybody will ask for it for long.
+    /// The run is closed or deleted: hardly anybody will ask for it for long.
     pub(super) fn note_closed(&mut self, run: &RunKey) {
         self.closed.push_back(run.clone());
+        self.newly_closed += 1;
     }
 
     /// `Some(None)`: there is surely no current run.
@@ -225,7 +234,7 @@ impl Cache {
     /// runs whose PENDING row wants a list.
     pub(super) fn evict(&mut self, applied_seq: u64) -> Vec<(RunKey, State)> {
         let mut unlisted = Vec::new();
-        let mut probes = EVICTION_PROBES;
+        let mut probes = EVICTION_PROBES.max(mem::take(&mut self.newly_inserted));
         while (self.runs.len() > self.runs_max || self.bytes > self.bytes_max) && probes > 0 {
             probes -= 1;
             let Some((_, run)) = self.order.first_key_value() else { break };
@@ -237,7 +246,8 @@ impl Cache {
                 self.touch(&run);
             }
         }
-        for _ in 0..EVICTION_PROBES.min(self.closed.len().saturating_sub(self.closed_runs_max)) {
+        let probes = EVICTION_PROBES.max(mem::take(&mut self.newly_closed));
+        for _ in 0..probes.min(self.closed.len().saturating_sub(self.closed_runs_max)) {
             let Some(run) = self.closed.pop_front() else { break };
             match self.runs.get(&run) {
                 Some(entry) if entry.may_go(applied_seq) => {
@@ -277,6 +287,21 @@ mod tests {
 
     fn kept(cache: &Cache, runs: usize) -> Vec<usize> {
         (0..runs).filter(|number| cache.contains(&run(*number))).collect()
+    }
+
+    #[test]
+    fn as_many_go_in_a_turn_as_have_come() {
+        let mut cache = Cache::new(&Config { cache_runs_max: 200, cache_closed_runs_max: 2, ..Config::default() });
+        for number in 0..500 {
+            cache.insert(run(number), Entry::new(Some(State::new())));
+        }
+        cache.evict(0);
+        assert_eq!(kept(&cache, 500), (300..500).collect::<Vec<_>>());
+        for number in 300..500 {
+            cache.note_closed(&run(number));
+        }
+        cache.evict(0);
+        assert_eq!(kept(&cache, 500), [498, 499]);
     }
 
     #[test]

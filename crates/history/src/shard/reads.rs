@@ -59,6 +59,9 @@ impl Leader {
                 decoded.retain(|(row, _)| !matches!(row, RowKey::SignalRequest(_)));
             }
             let state = State::decode(&decoded).map_err(|error| unreadable(run, &error.to_string()))?;
+            if state.delete_after().is_some() {
+                self.cache.note_closed(run);
+            }
             let mut entry = Entry::new(None);
             entry.pending = PendingRow { exists: is_pending(&state), may_list: true, wants_list: false };
             entry.state = Some(state);

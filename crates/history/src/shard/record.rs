@@ -212,6 +212,7 @@ impl Leader {
         let mut gone = Entry::new(None);
         gone.last_seq = self.next_seq;
         self.cache.insert(run.clone(), gone);
+        self.cache.note_closed(run);
         self.building.after.changed.push(run.clone());
         // Who waits for an update asks again, and learns that it is gone.
         self.updates.remove(run);

@@ -238,6 +238,7 @@ impl Leader {
         let is_long =
             batches.iter().map(|batch| batch.bytes.len()).sum::<usize>() >= self.context.config.batch_bytes_max;
         if is_long {
+            // Not armed: only another leader can find it still there.
             self.building.put(orphaned.clone(), bytes::Bytes::new());
         }
         let (applied_seq, bytes_max) = (self.applied_seq, self.context.config.cache_history_bytes_max);

@@ -3,13 +3,17 @@
 //! Every row that fires up to `horizon` is in memory. Before the horizon comes near, a pass
 //! over the rows moves it on; when there are too many, it is pulled back instead. Rows
 //! written by batches that are not applied yet are remembered until a pass can see them.
+//! A pass reads only the cells in which something may come near.
+
+mod quiet;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
-use base::{CellRange, Planted, Timestamp};
-use storage::{Kv, KvError};
+use base::{Cell, CellRange, Planted, Timestamp};
+use storage::{Kv, KvError, Scan};
 
+use self::quiet::Quiet;
 use crate::run::RunKey;
 use crate::table::scan::CellScan;
 use crate::table::timer;
@@ -52,6 +56,9 @@ pub(super) struct Timers {
     horizon: Timestamp,
     pass: Option<Pass>,
     unapplied: VecDeque<(u64, Timestamp, RunKey)>,
+    quiet: Quiet,
+    /// The last proposal that wrote a row.
+    armed_seq: u64,
 }
 
 impl Timers {
@@ -66,15 +73,19 @@ impl Timers {
             horizon: Timestamp::ZERO,
             pass: None,
             unapplied: VecDeque::new(),
+            quiet: Quiet::new(cells),
+            armed_seq: 0,
         }
     }
 
     /// A row was written by proposal `seq`.
     pub(super) fn arm(&mut self, at: Timestamp, run: &RunKey, seq: u64) {
+        self.armed_seq = seq;
         if at <= self.reach() {
             self.insert(at, run.clone());
         } else {
             self.unapplied.push_back((seq, at, run.clone()));
+            self.quiet.note(run.workflow.cell, at, seq);
         }
     }
 
@@ -96,6 +107,7 @@ impl Timers {
     }
 
     pub(super) fn applied(&mut self, applied_seq: u64) {
+        self.quiet.applied(applied_seq);
         while self.unapplied.front().is_some_and(|(seq, ..)| *seq <= applied_seq) && self.pass.is_none() {
             self.unapplied.pop_front();
         }
@@ -116,7 +128,13 @@ impl Timers {
         let Some(pass) = &mut self.pass else { return Ok(false) };
         let target = pass.target;
         let end = target + Duration::from_nanos(1);
-        let rows = pass.scan.slice(kv, |cell| (timer::bound(cell, Timestamp::ZERO), timer::bound(cell, end)))?;
+        let rows = pass.scan.slice_of_some::<TimerError>(kv, |cell| {
+            if self.quiet.until(cell) > target {
+                return Ok(None);
+            }
+            self.quiet.learn(cell, first_of(kv, cell)?);
+            Ok(Some((timer::bound(cell, Timestamp::ZERO), timer::bound(cell, end))))
+        })?;
         let is_done = pass.scan.is_done();
         for (key, _) in rows {
             let (at, run) = timer::decode(&key).ok_or(TimerError::Key)?;
@@ -135,6 +153,10 @@ impl Timers {
         for (set, kind) in [(&mut self.soft, Kind::Soft), (&mut self.durable, Kind::Durable)] {
             if set.first().is_some_and(|(at, _)| *at <= now) {
                 let (at, run) = set.pop_first()?;
+                if kind == Kind::Durable {
+                    // If it has no effect its row stays, for the next pass.
+                    self.quiet.note(run.workflow.cell, at, self.armed_seq);
+                }
                 return Some(Due { at, run, kind });
             }
         }
@@ -171,7 +193,8 @@ impl Timers {
             return;
         }
         // The furthest goes; its row brings it back once there is room.
-        if let Some((at, _)) = self.durable.pop_last() {
+        if let Some((at, run)) = self.durable.pop_last() {
+            self.quiet.note(run.workflow.cell, at, self.armed_seq);
             let limit = at - Duration::from_nanos(1);
             self.horizon = self.horizon.min(limit);
             if let Some(pass) = &mut self.pass {
@@ -179,6 +202,13 @@ impl Timers {
             }
         }
     }
+}
+
+/// When the first row of the cell fires.
+fn first_of(kv: &dyn Kv, cell: Cell) -> Result<Timestamp, TimerError> {
+    let rows = kv.scan(&Scan::range(timer::bound(cell, Timestamp::ZERO), timer::bound(cell, Timestamp::MAX), 1))?;
+    let Some((key, _)) = rows.first() else { return Ok(Timestamp::MAX) };
+    timer::decode(key).map(|(at, _)| at).ok_or(TimerError::Key)
 }
 
 #[cfg(test)]
@@ -247,6 +277,38 @@ mod tests {
         timers.applied(6);
         // The row never shows up in the store: only memory can know of it.
         assert_eq!(run_to(&mut timers, &kv, 11, 100), [(100, run(1))]);
+    }
+
+    #[test]
+    fn a_row_that_a_pass_came_too_early_for_is_found_by_a_later_one() {
+        // Beyond the window, and within it without room.
+        for (at, entries_max) in [(200, 50), (55, 2)] {
+            let kv = MemoryKv::new();
+            // So that the cell is not passed over as unused.
+            store(&kv, [(seconds(9000), run(1))].into_iter());
+            let mut timers = Timers::new(ALL, Duration::from_secs(60), entries_max);
+            assert_eq!(run_to(&mut timers, &kv, 0, 0), []);
+            for at in [5, 6, at] {
+                timers.arm(seconds(at), &run(1), 7);
+            }
+            assert_eq!(run_to(&mut timers, &kv, 1, 40), [(5, run(1)), (6, run(1))]);
+            store(&kv, [(seconds(at), run(1))].into_iter());
+            timers.applied(7);
+            assert_eq!(run_to(&mut timers, &kv, 41, 300), [(at, run(1))]);
+        }
+    }
+
+    #[test]
+    fn a_row_that_stays_when_it_is_due_comes_again() {
+        let kv = MemoryKv::new();
+        store(&kv, [(seconds(9000), run(1))].into_iter());
+        let mut timers = Timers::new(ALL, Duration::from_secs(60), 50);
+        assert_eq!(run_to(&mut timers, &kv, 0, 0), []);
+        timers.arm(seconds(5), &run(1), 1);
+        store(&kv, [(seconds(5), run(1))].into_iter());
+        timers.applied(1);
+        assert!(timers.pop_due(seconds(5)).is_some());
+        assert_eq!(run_to(&mut timers, &kv, 6, 100), [(30, run(1))]);
     }
 
     #[test]

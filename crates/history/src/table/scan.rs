@@ -44,6 +44,15 @@ impl CellScan {
 
     /// The next rows. `range` gives the keys of a cell: from, and up to but without.
     pub(crate) fn slice(&mut self, kv: &dyn Kv, range: impl Fn(Cell) -> (Vec<u8>, Vec<u8>)) -> Result<Pairs, KvError> {
+        self.slice_of_some(kv, |cell| Ok(Some(range(cell))))
+    }
+
+    /// The same for who knows of some cells that they have nothing: without a range they are not read.
+    pub(crate) fn slice_of_some<E: From<KvError>>(
+        &mut self,
+        kv: &dyn Kv,
+        mut range: impl FnMut(Cell) -> Result<Option<(Vec<u8>, Vec<u8>)>, E>,
+    ) -> Result<Pairs, E> {
         let slice_end = self.end_cell.min(self.next_cell.saturating_add(CELLS_PER_SLICE));
         let mut rows = Pairs::new();
         while self.next_cell < slice_end {
@@ -56,8 +65,12 @@ impl CellScan {
             }
             let cell = Cell::new(self.next_cell).expect("a range of cells ends with the last one");
             let limit = ROWS_PER_SLICE - rows.len();
-            let (start, end) = range(cell);
-            let start = Bytes::from(start).max(self.start.take().unwrap_or_default());
+            let resumed = self.start.take().unwrap_or_default();
+            let Some((start, end)) = range(cell)? else {
+                self.next_cell += 1;
+                continue;
+            };
+            let start = Bytes::from(start).max(resumed);
             let page = kv.scan(&Scan::range(start, end, limit))?;
             self.empty = if page.is_empty() { self.empty + 1 } else { 0 };
             let last = page.last().filter(|_| page.len() == limit).map(|(key, _)| behind(key));

@@ -16,6 +16,7 @@ const GROWTH_BYTES_MAX: usize = 64;
 /// In the third byte of a key.
 const STATE_TABLE: u8 = 2;
 const HISTORY_TABLE: u8 = 3;
+const TIMER_TABLE: u8 = 4;
 
 #[derive(Default)]
 pub(crate) struct Counts {
@@ -23,6 +24,7 @@ pub(crate) struct Counts {
     pub(crate) written_bytes: AtomicUsize,
     pub(crate) state_reads: AtomicUsize,
     event_reads: AtomicUsize,
+    pub(crate) timer_reads: AtomicUsize,
 }
 
 /// Counts what goes through.
@@ -38,6 +40,7 @@ impl CountingKv {
         match key.get(2).filter(|_| is_execution) {
             Some(&STATE_TABLE) => self.counts.state_reads.fetch_add(1, Ordering::Relaxed),
             Some(&HISTORY_TABLE) => self.counts.event_reads.fetch_add(1, Ordering::Relaxed),
+            Some(&TIMER_TABLE) => self.counts.timer_reads.fetch_add(1, Ordering::Relaxed),
             _ => 0,
         };
     }

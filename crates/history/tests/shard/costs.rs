@@ -2,6 +2,10 @@
 //! only go down.
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use temporalio_protos::temporal::api::common::v1::WorkflowExecution;
+use temporalio_protos::temporal::api::workflowservice::v1::GetWorkflowExecutionHistoryRequest;
 
 use crate::client::{QUEUE, complete_workflow, schedule_activity};
 use crate::world::{Life, World};
@@ -45,5 +49,57 @@ fn a_workflow_with_one_activity() {
         assert!(rows <= ROWS_MAX, "{rows} rows");
         assert!(state <= STATE_BYTES_MAX, "{state} bytes for the state");
         assert!(log <= LOG_BYTES_MAX, "{log} bytes in the log");
+    });
+}
+
+/// The ids of their runs.
+async fn close_some(life: &Life) -> Vec<String> {
+    let mut run_ids = Vec::new();
+    for number in 0..WORKFLOWS {
+        run_ids.push(life.client.start(&format!("w{number}")).await);
+        life.client.terminate(&format!("w{number}")).await.unwrap();
+    }
+    run_ids
+}
+
+#[test]
+fn cells_whose_wake_ups_are_far_are_not_read_again_and_again() {
+    let world = World::new();
+    world.live(async |life| {
+        close_some(life).await;
+        // Until every cell was come upon, the unused ones too.
+        tokio::time::sleep(Duration::from_hours(1)).await;
+        let before = world.counts.timer_reads.load(Ordering::Relaxed);
+        assert!(before > 0);
+        tokio::time::sleep(Duration::from_mins(10)).await;
+        assert_eq!(world.counts.timer_reads.load(Ordering::Relaxed), before);
+    });
+}
+
+/// What is not in memory is looked for in the store.
+#[test]
+fn runs_that_are_over_do_not_stay_in_memory() {
+    let mut world = World::new();
+    world.config.verify_rows = false;
+    world.config.cache_closed_runs_max = 2;
+    world.retention = Duration::from_mins(10);
+    world.live(async |life| {
+        let run_ids = close_some(life).await;
+        let look_at_all = async |is_there: bool| {
+            let before = world.counts.state_reads.load(Ordering::Relaxed);
+            for (number, run_id) in run_ids.iter().enumerate() {
+                let id = format!("w{number}");
+                let execution = Some(WorkflowExecution { workflow_id: id.clone(), run_id: run_id.clone() });
+                let request = GetWorkflowExecutionHistoryRequest { execution, ..Default::default() };
+                assert_eq!(life.client.history_page(&id, request).await.is_ok(), is_there);
+            }
+            let reads = world.counts.state_reads.load(Ordering::Relaxed) - before;
+            // Each of the two shards may keep two.
+            assert!(reads >= WORKFLOWS - 4, "{reads} were looked for");
+        };
+        look_at_all(true).await;
+        look_at_all(true).await;
+        tokio::time::sleep(2 * world.retention).await;
+        look_at_all(false).await;
     });
 }
