@@ -121,7 +121,7 @@ fn main() -> anyhow::Result<()> {
         Task::Formats => formats::record(),
         Task::Mixed { debug } => mixed::mixed(debug),
         Task::Dist { image, binary, pgo } => {
-            let binary = if pgo { Some(pgo::build()?) } else { binary };
+            let binary = if pgo { Some(pgo::server()?) } else { binary };
             dist::dist(image, binary).map(drop)
         }
         Task::Dev => shell::cargo(&["run", "--release", "--", "cluster", "dev", "--nodes", "3"]),

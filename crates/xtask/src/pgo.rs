@@ -1,9 +1,10 @@
-//! `cargo xtask dist --pgo`: a server compiled for what it does most (profile-guided optimization).
+//! Programs compiled for what they do most (profile-guided optimization): the server of `cargo xtask dist --pgo`,
+//! and the simulator when it is to run for long.
 //!
 //! ```text
-//! build that counts ─▶ clusters under load ─▶ profile ─▶ build that knows the ways taken most
+//! build that counts ─▶ its usual work ─▶ profile ─▶ build that knows the ways taken most
 //! ```
-//! The profile is made anew each time: one that was kept would be of other code.
+//! A profile is kept until the code changes. So the program stays the same, and an interrupted simulation goes on.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -17,51 +18,103 @@ use crate::shell;
 const NODES: [&str; 2] = ["1", "3"];
 const LOADS: [&[&str]; 6] = [
     &["--scenario", "activities", "--concurrency", "400", "--duration", "15s"],
-    &["--scenario", "activities", "--concurrency", "20", "--activities", "5", "--duration", "10s"],
+    &["--scenario", "activities", "--concurrency", "20", "--activities", "5", "--duration", "10s", "--gzip"],
     &["--scenario", "one-at-a-time", "--duration", "5s"],
     &["--scenario", "signals", "--duration", "5s"],
     &["--scenario", "timers", "--duration", "5s"],
     &["--scenario", "visibility", "--workflows", "5000", "--duration", "5s"],
 ];
 
-pub(crate) fn build() -> Result<PathBuf> {
-    let target = target()?;
-    let tool = tool(&target)?;
-    let folder = shell::target().join("pgo");
-    let (counts, profile) = (folder.join("counts"), folder.join("profile"));
-    if counts.exists() {
-        fs::remove_dir_all(&counts)?;
-    }
-    fs::create_dir_all(&counts)?;
-    let counting = compile(&folder.join("counting"), &target, &format!("-Cprofile-generate={}", counts.display()))?;
-    for nodes in NODES {
-        load(&counting, nodes, &folder.join("data")).with_context(|| format!("a cluster of {nodes} under load"))?;
-    }
-    shell::run(Command::new(tool).args(["merge", "--output"]).arg(&profile).arg(&counts))?;
-    compile(&folder.join("optimized"), &target, &format!("-Cprofile-use={}", profile.display()))
+/// Runs of the simulator that its profile is made of, beside the cases that are kept.
+const SEEDS: &str = "24";
+
+/// What is asserted in our own code, and what the simulation lets loose there, stays in the simulator. The checks that
+/// the standard library adds with them are for `unsafe` code, of which we have none.
+const ASSERTING: [&str; 3] = [
+    r#"--config=build.rustflags=["-Zub-checks=no"]"#,
+    "--config=profile.shipped.debug-assertions=true",
+    r#"--config=profile.shipped.package."*".debug-assertions=false"#,
+];
+
+/// With room for the targets of indirect calls, of which futures have more than LLVM expects.
+const COUNTING: [&str; 2] = ["-Cprofile-generate", "-Cllvm-args=-vp-counters-per-site=8"];
+
+/// Says where a program writes what it has counted.
+const COUNTS: &str = "LLVM_PROFILE_FILE";
+
+#[derive(Clone, Copy)]
+enum Program {
+    Server,
+    Simulator,
 }
 
-/// With the target named, build scripts and macros do without the flag.
-fn compile(folder: &Path, target: &str, flag: &str) -> Result<PathBuf> {
-    let mut build = shell::cargo_command();
-    build.args(["build", "--profile", "shipped", "--package", "server", "--target", target]);
-    // Joined with the flags of the workspace.
-    build.arg(format!("--config=build.rustflags=[{flag:?}]")).env("CARGO_TARGET_DIR", folder);
-    shell::run(&mut build)?;
-    Ok(folder.join(target).join("shipped/perpetuo"))
+pub(crate) fn server() -> Result<PathBuf> {
+    Program::Server.build()
 }
 
-fn load(binary: &Path, nodes: &str, data: &Path) -> Result<()> {
+pub(crate) fn simulator() -> Result<PathBuf> {
+    Program::Simulator.build()
+}
+
+impl Program {
+    fn build(self) -> Result<PathBuf> {
+        let target = about_compiler("host")?;
+        let tool = tool(&target)?;
+        let counting = self.compile(&target, &COUNTING)?;
+        let profile = counting.with_extension("profile");
+        let modified = |file: &Path| fs::metadata(file).and_then(|file| file.modified()).ok();
+        if modified(&profile) < modified(&counting) {
+            let counts = counting.with_extension("counts");
+            if counts.exists() {
+                fs::remove_dir_all(&counts)?;
+            }
+            // With `%m` all processes add to one file.
+            self.train(&counting, &counts.join("%m.profraw"))?;
+            shell::run(Command::new(tool).args(["merge", "--output"]).arg(&profile).arg(&counts))?;
+        }
+        self.compile(&target, &[&format!("-Cprofile-use={}", profile.display())])
+    }
+
+    /// With the target named, build scripts and macros do without the flags, and are compiled once for both builds.
+    fn compile(self, target: &str, flags: &[&str]) -> Result<PathBuf> {
+        let folder = shell::target().join("pgo");
+        let mut build = shell::cargo_command();
+        build.args(["build", "--profile", "shipped", "--target", target]);
+        // Joined with the flags of the workspace.
+        build.arg(format!("--config=build.rustflags={flags:?}")).env("CARGO_TARGET_DIR", &folder);
+        let (name, build) = match self {
+            Self::Server => ("perpetuo", build.args(["--package", "server"])),
+            // The variable opens `-Z` on the stable compiler, whose version is pinned.
+            Self::Simulator => ("sim", build.args(["--package", "sim"]).args(ASSERTING).env("RUSTC_BOOTSTRAP", "1")),
+        };
+        shell::run(build)?;
+        Ok(folder.join(target).join("shipped").join(name))
+    }
+
+    fn train(self, binary: &Path, counts: &Path) -> Result<()> {
+        match self {
+            Self::Server => NODES.into_iter().try_for_each(|nodes| {
+                load(binary, counts, nodes).with_context(|| format!("a cluster of {nodes} under load"))
+            }),
+            Self::Simulator => shell::run(Command::new(binary).args(["--seeds", SEEDS]).env(COUNTS, counts)),
+        }
+    }
+}
+
+fn load(binary: &Path, counts: &Path, nodes: &str) -> Result<()> {
+    let data = &binary.with_extension("data");
     if data.exists() {
         fs::remove_dir_all(data)?;
     }
     shell::say(&format!("\n-- {nodes} under load"));
     let mut cluster = Command::new(binary);
-    cluster.args(["cluster", "dev", "--port", "0", "--nodes", nodes, "--dir"]).arg(data);
+    cluster.args(["cluster", "dev", "--port", "0", "--nodes", nodes, "--dir"]).arg(data).env(COUNTS, counts);
     let mut cluster = cluster.stdin(Stdio::null()).stdout(Stdio::null()).spawn()?;
     let loaded = addresses(&mut cluster, &data.join("cluster.json")).and_then(|addresses| {
         LOADS.iter().try_for_each(|load| {
-            shell::run(Command::new(binary).arg("bench").args(*load).args(["--address", &addresses]))
+            shell::run(
+                Command::new(binary).arg("bench").args(*load).args(["--address", &addresses]).env(COUNTS, counts),
+            )
         })
     });
     // What was counted is written at an orderly end.
@@ -87,23 +140,26 @@ fn addresses(cluster: &mut Child, description: &Path) -> Result<String> {
     Ok(addresses.context("addresses")?.join(","))
 }
 
-/// That of this machine.
-fn target() -> Result<String> {
+/// One line of what the compiler says of itself.
+fn about_compiler(what: &str) -> Result<String> {
     let about = rustc(&["--version", "--verbose"])?;
-    let host = about.lines().find_map(|line| line.strip_prefix("host: "));
-    Ok(host.context("rustc does not say what it compiles for")?.to_owned())
+    let value = about.lines().find_map(|line| line.strip_prefix(what)?.strip_prefix(": "));
+    Ok(value.with_context(|| format!("rustc does not say its {what}"))?.to_owned())
 }
 
-/// `llvm-profdata` of this compiler: another one's may not read what it writes.
+/// `llvm-profdata` of this compiler's LLVM, from rustup or from Debian: another one's may not read what it writes.
 fn tool(target: &str) -> Result<PathBuf> {
-    let tool =
+    let own =
         Path::new(rustc(&["--print", "sysroot"])?.trim()).join("lib/rustlib").join(target).join("bin/llvm-profdata");
-    if !tool.exists() {
-        let install = ["component", "add", "llvm-tools"];
-        shell::run(Command::new("rustup").args(install).current_dir(shell::root()))
-            .context("the tools of the compiler are missing")?;
+    let version = about_compiler("LLVM version")?;
+    let major = version.split('.').next().unwrap_or_default();
+    let packaged = format!("llvm-profdata-{major}");
+    let add = || shell::run(Command::new("rustup").args(["component", "add", "llvm-tools"]).current_dir(shell::root()));
+    if own.exists() || !shell::has(&packaged, "--version") && add().is_ok() {
+        return Ok(own);
     }
-    Ok(tool)
+    shell::need(&packaged, "--version", &[&format!("llvm-{major}")])?;
+    Ok(packaged.into())
 }
 
 fn rustc(args: &[&str]) -> Result<String> {

@@ -41,17 +41,6 @@ pub(crate) fn tested(program: &str) -> Result<PathBuf> {
     Ok(target().join("debug").join(program))
 }
 
-/// The same as fast as can be: it takes longer to build, and repays that when it runs for hours. What is asserted and
-/// what the simulation lets loose in our own code stays in it.
-pub(crate) fn tested_for_long(program: &str) -> Result<PathBuf> {
-    let asserting = [
-        "--config=profile.release.debug-assertions=true",
-        "--config=profile.release.package.\"*\".debug-assertions=false",
-    ];
-    cargo(&[&["build", "--release", "--workspace", "--exclude", "xtask", "--bins"], &asserting[..]].concat())?;
-    Ok(target().join("release").join(program))
-}
-
 /// What users get.
 pub(crate) fn release_binary() -> Result<PathBuf> {
     cargo(&["build", "--profile", "shipped", "--package", "server"])?;

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 
-use crate::{e2e, shell, tidy};
+use crate::{e2e, pgo, shell, tidy};
 
 /// How many seeds the gate simulates. Always the same: what nobody has seen yet is looked for by `cargo xtask sim -- --fresh`,
 /// so that no change is held up by a defect that it has not made.
 const GATE_SEEDS: u64 = 200;
 
 /// So many repay a build that takes longer.
-const MANY_SEEDS: u64 = 5000;
+const MANY_SEEDS: u64 = 10_000;
 
 /// Twice what the tests take on two cores. One that waits for ever is named in what they print.
 const TESTS_MAX: Duration = Duration::from_mins(30);
@@ -57,7 +57,7 @@ pub(crate) fn fix() -> Result<()> {
 /// Runs the simulator, one process for each seed.
 pub(crate) fn sim(seed: Option<u64>, seeds: Option<u64>, base: Option<u64>, rest: &[String]) -> Result<()> {
     let is_long = seeds.is_some_and(|seeds| seeds >= MANY_SEEDS);
-    let program = if is_long { shell::tested_for_long("sim")? } else { shell::tested("sim")? };
+    let program = if is_long { pgo::simulator()? } else { shell::tested("sim")? };
     let mut simulator = Command::new(program);
     match (seed, seeds) {
         (Some(seed), None) => drop(simulator.args(["--seed", &seed.to_string()])),
