@@ -15,23 +15,15 @@ import subprocess
 import sys
 import tempfile
 import urllib.request
-from collections.abc import Callable
 from functools import partial
-from statistics import median
 
 from servers import DevServer, free_port, wait_for_port
-from turns import take_turns
+from turns import compare
 
 SECONDS = 8
 # With 200 in flight, Restate 1.8.1 did next to nothing on two cores. Why is not known, so nothing is said of that.
 IN_FLIGHT = (50, 1)
 LOAD = pathlib.Path(__file__).parents[1] / "restate"
-FIGURES = {
-    "server CPU, ms each": lambda report: report["server_cpu_ms_each"],
-    "per second": lambda report: report["per_second"],
-    "p50 ms": lambda report: report["latency_ms"]["p50"],
-    "p99 ms": lambda report: report["latency_ms"]["p99"],
-}
 
 
 def temporal(bench: str, binary: str, in_flight: int) -> dict:
@@ -78,16 +70,6 @@ def restate_programs(folder: str) -> tuple[str, str]:
     return str(servers[0]), f"{target}/release/restate-load"
 
 
-def compare(pairs: int, in_flight: int, ours: Callable[[], dict], name: str, other: Callable[[], dict]) -> None:
-    runs = take_turns(pairs, ours, other)
-    for figure_name, figure in FIGURES.items():
-        columns = [[figure(report) for report in column] for column in zip(*runs)]
-        ratios = sorted(mine / theirs for mine, theirs in zip(*columns))
-        mine, theirs = (median(column) for column in columns)
-        spread = f"{median(ratios):.2f} ({ratios[0]:.2f} to {ratios[-1]:.2f})"
-        print(f"{in_flight:4} in flight  {figure_name:20} {mine:9.2f}  {name} {theirs:9.2f}  ratio {spread}", flush=True)
-
-
 def main() -> None:
     binary = sys.argv[1]
     pairs = int(sys.argv[2]) if len(sys.argv) > 2 else 5
@@ -105,7 +87,7 @@ def main() -> None:
             others["Temporal"] = partial(temporal, binary, official)
         for in_flight in IN_FLIGHT:
             for name, other in others.items():
-                compare(pairs, in_flight, partial(temporal, binary, binary, in_flight), name, partial(other, in_flight))
+                compare(pairs, f"{in_flight:4} in flight", partial(temporal, binary, binary, in_flight), name, partial(other, in_flight))
 
 
 main()

@@ -1,9 +1,16 @@
 """Runs that take turns, so that a noisy machine troubles both sides of a comparison alike."""
 
 from collections.abc import Callable
+from statistics import median
 from typing import TypeVar
 
 Result = TypeVar("Result")
+FIGURES = {
+    "server CPU, ms each": lambda report: report["server_cpu_ms_each"],
+    "per second": lambda report: report["per_second"],
+    "p50 ms": lambda report: report["latency_ms"]["p50"],
+    "p99 ms": lambda report: report["latency_ms"]["p99"],
+}
 
 
 def take_turns(pairs: int, one: Callable[[], Result], other: Callable[[], Result]) -> list[tuple[Result, Result]]:
@@ -17,3 +24,14 @@ def take_turns(pairs: int, one: Callable[[], Result], other: Callable[[], Result
             second = other()
             results.append((one(), second))
     return results
+
+
+def compare(pairs: int, title: str, ours: Callable[[], dict], name: str, other: Callable[[], dict]) -> None:
+    """Prints the medians of what both report, and of the ratios."""
+    runs = take_turns(pairs, ours, other)
+    for figure_name, figure in FIGURES.items():
+        columns = [[figure(report) for report in column] for column in zip(*runs)]
+        ratios = sorted(mine / theirs for mine, theirs in zip(*columns))
+        mine, theirs = (median(column) for column in columns)
+        spread = f"{median(ratios):.2f} ({ratios[0]:.2f} to {ratios[-1]:.2f})"
+        print(f"{title}  {figure_name:20} {mine:9.2f}  {name} {theirs:9.2f}  ratio {spread}", flush=True)
