@@ -26,7 +26,7 @@ const LIVENESS: Duration = Duration::from_secs(90);
 const AGREEMENT: Duration = Duration::from_secs(5);
 /// The same when copies move: a dead node must have been replaced.
 const SETTLEMENT: Duration = Duration::from_secs(40);
-/// Three times what most runs need.
+/// Twice what most runs need.
 const MEMORY_MAX_KB: u64 = 256 << 10;
 const TICK: Duration = Duration::from_millis(1);
 /// How often replicas are compared while they run.
