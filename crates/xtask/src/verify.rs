@@ -7,9 +7,11 @@ use anyhow::{Result, bail};
 
 use crate::{e2e, pgo, shell, tidy};
 
-/// How many seeds the gate simulates. Always the same: what nobody has seen yet is looked for by `cargo xtask sim -- --fresh`,
-/// so that no change is held up by a defect that it has not made.
+/// How many seeds the gate simulates that are always the same.
 const GATE_SEEDS: u64 = 200;
+/// For how long it simulates those that nobody has seen. What one of them shows may be older than the change, and is a
+/// defect all the same: its seed is printed, and repeats it.
+const FRESH_SECONDS: u64 = 20;
 
 /// So many repay a build that takes longer.
 const MANY_SEEDS: u64 = 10_000;
@@ -37,6 +39,7 @@ pub(crate) fn verify() -> Result<()> {
     )?;
     step("simulation");
     sim(None, Some(GATE_SEEDS), None, &[])?;
+    sim(None, None, None, &[format!("--fresh={FRESH_SECONDS}")])?;
     sim(None, None, None, &["--meta".to_owned()])?;
     step("end to end");
     e2e::e2e(&[], None, None)?;
