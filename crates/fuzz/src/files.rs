@@ -6,7 +6,8 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use storage::{
-    Batch, Disk as _, Kv as _, LogEntry, LsmConfig, LsmKv, MemoryDisk, MetaKey, OpenMode, Scan, Wal, WalConfig,
+    Batch, Disk as _, Kv as _, LogEntry, LsmConfig, LsmKv, MemoryDisk, MetaKey, OpenMode, PrefixExtractor, Scan, Wal,
+    WalConfig,
 };
 
 const GROUPS: u64 = 3;
@@ -102,7 +103,8 @@ fn value(row: u32) -> Vec<u8> {
 }
 
 fn state_config() -> LsmConfig {
-    LsmConfig { memtable_bytes: 16 << 10, cache_bytes: 1 << 20, has_thread: false }
+    let prefixes = PrefixExtractor { name: "fuzz", prefix_of: |key| key.get(..3) };
+    LsmConfig { memtable_bytes: 16 << 10, cache_bytes: 1 << 20, has_thread: false, prefixes }
 }
 
 fn written_state() -> &'static MemoryDisk {

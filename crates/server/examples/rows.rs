@@ -35,7 +35,8 @@ fn main() -> anyhow::Result<()> {
         anyhow::bail!("usage: rows DATA_DIRECTORY NAMESPACE_ID ROWS");
     };
     let rows: u64 = rows.replace('_', "").parse().context("ROWS is a number")?;
-    let kv = storage::open_kv(Engine::Lsm, &Path::new(directory).join("state")).context("cannot open the store")?;
+    let kv = storage::open_kv(Engine::Lsm, &Path::new(directory).join("state"), history::PREFIXES)
+        .context("cannot open the store")?;
     for first in (0..rows).step_by(BATCH_ROWS as usize) {
         let mut batch = Batch::default();
         for number in first..(first + BATCH_ROWS).min(rows) {

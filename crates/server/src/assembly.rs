@@ -204,7 +204,7 @@ async fn open_kv(engine: Engine, path: &Path) -> anyhow::Result<Arc<dyn Kv>> {
     std::fs::create_dir_all(path).with_context(|| format!("cannot create {}", path.display()))?;
     let deadline = Instant::now() + LOCK_WAIT_MAX;
     loop {
-        match storage::open_kv(engine, path) {
+        match storage::open_kv(engine, path, history::PREFIXES) {
             Err(KvError::Locked) if Instant::now() < deadline => {}
             result => return result.with_context(|| format!("cannot open the state in {}", path.display())),
         }

@@ -6,7 +6,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use storage::{Kv, KvError, LsmConfig, LsmKv, MemoryDisk, MemoryKv, Pairs, Scan};
 
 /// Small, so that a short run writes files and merges them.
-const CONFIG: LsmConfig = LsmConfig { memtable_bytes: 256 << 10, cache_bytes: 1 << 20, has_thread: false };
+const CONFIG: LsmConfig =
+    LsmConfig { memtable_bytes: 256 << 10, cache_bytes: 1 << 20, has_thread: false, prefixes: history::PREFIXES };
 
 /// Clones are the same store. It outlives the processes that open it.
 #[derive(Clone)]

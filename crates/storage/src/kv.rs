@@ -15,7 +15,7 @@ use bytes::Bytes;
 
 use crate::disk::RealDisk;
 
-pub use lsm::{LsmConfig, LsmKv};
+pub use lsm::{LsmConfig, LsmKv, PrefixExtractor};
 pub use memory::MemoryKv;
 pub use watched::WatchedKv;
 
@@ -93,14 +93,7 @@ impl Scan {
     #[must_use]
     pub fn prefix(prefix: impl Into<Bytes>, limit: usize) -> Self {
         let prefix = prefix.into();
-        let end = match prefix.iter().rposition(|&byte| byte != u8::MAX) {
-            Some(last) => {
-                let mut end = prefix[..=last].to_vec();
-                end[last] += 1;
-                Bound::Excluded(end.into())
-            }
-            None => Bound::Unbounded,
-        };
+        let end = behind_prefix(&prefix).map_or(Bound::Unbounded, |end| Bound::Excluded(end.into()));
         Self { start: Bound::Included(prefix), end, reverse: false, limit, bytes_max: usize::MAX }
     }
 
@@ -136,6 +129,14 @@ impl Scan {
     fn is_full(&self, pairs: usize, bytes: usize) -> bool {
         pairs >= self.limit || pairs > 0 && bytes >= self.bytes_max
     }
+}
+
+/// The first key behind all that begin with `prefix`, if there is one.
+fn behind_prefix(prefix: &[u8]) -> Option<Vec<u8>> {
+    let last = prefix.iter().rposition(|&byte| byte != u8::MAX)?;
+    let mut end = prefix[..=last].to_vec();
+    end[last] += 1;
+    Some(end)
 }
 
 type KeyRange<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
@@ -213,15 +214,16 @@ pub enum Engine {
     Memory,
 }
 
-/// Opens or creates the store in `directory` (unused by [`Engine::Memory`]).
-pub fn open_kv(engine: Engine, directory: &Path) -> Result<Arc<dyn Kv>, KvError> {
+/// Opens or creates the store in `directory` (unused by [`Engine::Memory`]). `prefixes` change what reads cost,
+/// never what they find.
+pub fn open_kv(engine: Engine, directory: &Path, prefixes: PrefixExtractor) -> Result<Arc<dyn Kv>, KvError> {
     Ok(match engine {
         Engine::Lsm => {
             let disk = RealDisk::open(directory).map_err(|error| match error.kind() {
                 io::ErrorKind::WouldBlock => KvError::Locked,
                 _ => KvError::of_io(&error),
             })?;
-            Arc::new(LsmKv::open(Arc::new(disk), LsmConfig::default())?)
+            Arc::new(LsmKv::open(Arc::new(disk), LsmConfig { prefixes, ..LsmConfig::default() })?)
         }
         Engine::Sled => Arc::new(sled::SledKv::open(directory)?),
         Engine::Memory => Arc::new(MemoryKv::new()),

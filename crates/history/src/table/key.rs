@@ -5,6 +5,7 @@
 //! they end, so a key prefix that ends behind an id matches that id only.
 
 use base::Cell;
+use storage::PrefixExtractor;
 
 use crate::run::{RunKey, WorkflowKey};
 
@@ -53,17 +54,21 @@ pub(crate) fn put_id(key: &mut Vec<u8>, id: &str) {
 
 /// Takes an id from the front of what is left of a key.
 pub(crate) fn take_id(rest: &mut &[u8]) -> Option<String> {
-    match take(rest, 1)?[0] {
-        UUID => {
-            let bytes: [u8; 16] = take(rest, 16)?.try_into().ok()?;
-            Some(uuid::Uuid::from_bytes(bytes).hyphenated().to_string())
-        }
-        TEXT => {
-            let length = u16::from_be_bytes(take(rest, 2)?.try_into().ok()?);
-            String::from_utf8(take(rest, usize::from(length))?.to_vec()).ok()
-        }
-        _ => None,
+    match take_raw_id(rest)? {
+        (UUID, bytes) => Some(uuid::Uuid::from_slice(bytes).ok()?.hyphenated().to_string()),
+        (_, bytes) => String::from_utf8(bytes.to_vec()).ok(),
     }
+}
+
+/// Its form and its bytes.
+fn take_raw_id<'a>(rest: &mut &'a [u8]) -> Option<(u8, &'a [u8])> {
+    let form = take(rest, 1)?[0];
+    let length = match form {
+        UUID => 16,
+        TEXT => u16::from_be_bytes(take(rest, 2)?.try_into().ok()?).into(),
+        _ => return None,
+    };
+    Some((form, take(rest, length)?))
 }
 
 pub(crate) fn take_u64(rest: &mut &[u8]) -> Option<u64> {
@@ -96,6 +101,19 @@ pub(crate) fn run_prefix(table: Table, run: &RunKey) -> Vec<u8> {
     let mut key = header(run.workflow.cell, table);
     put_run(&mut key, run);
     key
+}
+
+/// For the store: rows that are read and deleted together. They are the state or the history of one run, or all that a
+/// schedule or a batch job has.
+pub const PREFIXES: PrefixExtractor = PrefixExtractor { name: "executions-1", prefix_of };
+
+fn prefix_of(key: &[u8]) -> Option<&[u8]> {
+    const IDS: [(Table, usize); 4] = [(Table::State, 3), (Table::History, 3), (Table::Schedule, 2), (Table::Batch, 2)];
+    let (mut rest, ids) = IDS.into_iter().find_map(|(table, ids)| Some((split(key, table)?.1, ids)))?;
+    for _ in 0..ids {
+        take_raw_id(&mut rest)?;
+    }
+    Some(&key[..key.len() - rest.len()])
 }
 
 /// The key behind every key that begins with `prefix`.

@@ -5,7 +5,7 @@ use execution::workflow::{ActivityTaskRef, RowKey, Task, WorkflowTaskRef};
 use proptest::prelude::*;
 use temporalio_protos::temporal::api::common::v1::Priority;
 
-use super::{current, event, key, pending, state, timer};
+use super::{current, event, key, pending, small, state, timer};
 use crate::run::{RunKey, WorkflowKey};
 
 fn id() -> impl Strategy<Value = String> {
@@ -58,6 +58,20 @@ fn task() -> impl Strategy<Value = Task> {
 }
 
 proptest! {
+    #[test]
+    fn the_store_knows_which_rows_belong_together(run in run(), row in row(), event_id in any::<i64>()) {
+        let prefix_of = key::PREFIXES.prefix_of;
+        let small = |table| (small::prefix(table, &run.workflow), small::key(table, &run.workflow, 1));
+        let (state, events) = (state::key(&run, &row), event::key(&run, event_id));
+        let tables = [(state::prefix(&run), state), (event::prefix(&run), events)];
+        for (prefix, key) in tables.into_iter().chain([key::Table::Schedule, key::Table::Batch].map(small)) {
+            prop_assert_eq!(prefix_of(&key), Some(&prefix[..]));
+            prop_assert_eq!(prefix_of(&prefix), Some(&prefix[..]));
+            prop_assert_eq!(prefix_of(&prefix[..prefix.len() - 1]), None);
+        }
+        prop_assert!(prefix_of(&pending::key(&run)).is_none());
+    }
+
     #[test]
     fn an_id_comes_back(id in id()) {
         let mut buffer = Vec::new();

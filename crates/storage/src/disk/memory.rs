@@ -40,6 +40,7 @@ struct Inner {
     /// Handles opened before a power cut are dead: their process is.
     power_cuts: u64,
     faults: Faults,
+    reads: u64,
     writes: u64,
     syncs: u64,
     /// How long all files together may be.
@@ -132,9 +133,9 @@ impl MemoryDisk {
     /// A new, empty disk in the place of this one. Files opened before are dead afterwards.
     pub fn wipe(&self) {
         let mut inner = self.lock();
-        let Inner { power_cuts, writes, syncs, sync_latency, .. } = *inner;
+        let Inner { power_cuts, reads, writes, syncs, sync_latency, .. } = *inner;
         let faults = Faults { sync_skipped: inner.faults.sync_skipped, ..Faults::default() };
-        *inner = Inner { power_cuts: power_cuts + 1, faults, writes, syncs, sync_latency, ..Inner::default() };
+        *inner = Inner { power_cuts: power_cuts + 1, faults, reads, writes, syncs, sync_latency, ..Inner::default() };
     }
 
     /// Changes to files and to the directory so far, syncs not included. Together with
@@ -142,6 +143,11 @@ impl MemoryDisk {
     #[must_use]
     pub fn writes(&self) -> u64 {
         self.lock().writes
+    }
+
+    #[must_use]
+    pub fn reads(&self) -> u64 {
+        self.lock().reads
     }
 
     #[must_use]
@@ -337,7 +343,9 @@ impl MemoryFile {
 
 impl DiskFile for MemoryFile {
     fn read_at(&self, offset: u64, buf: &mut [u8]) -> io::Result<usize> {
-        Ok(self.lock()?.file(self.id)?.current.read(offset, buf))
+        let mut inner = self.lock()?;
+        inner.reads += 1;
+        Ok(inner.file(self.id)?.current.read(offset, buf))
     }
 
     fn write_at(&self, offset: u64, data: &[u8]) -> io::Result<()> {

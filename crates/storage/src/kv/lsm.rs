@@ -15,6 +15,7 @@ mod filter;
 mod layer;
 mod manifest;
 mod memtable;
+mod prefix;
 
 use std::io;
 use std::ops::{Bound, Range};
@@ -30,6 +31,7 @@ use self::filter::KeyHash;
 use self::layer::{Found, Layer, Merge, Way, join_ranges};
 use self::manifest::Manifest;
 use self::memtable::{Key, Memtable};
+pub use self::prefix::PrefixExtractor;
 use super::{Batch, Kv, KvError, KvSnapshot, Op, Pairs, Scan};
 use crate::disk::Disk;
 
@@ -42,11 +44,12 @@ pub struct LsmConfig {
     pub cache_bytes: u64,
     /// Whether files are merged by a thread of the engine, or by who asks for a checkpoint.
     pub has_thread: bool,
+    pub prefixes: PrefixExtractor,
 }
 
 impl Default for LsmConfig {
     fn default() -> Self {
-        Self { memtable_bytes: 128 << 20, cache_bytes: 32 << 20, has_thread: true }
+        Self { memtable_bytes: 128 << 20, cache_bytes: 32 << 20, has_thread: true, prefixes: PrefixExtractor::NONE }
     }
 }
 
@@ -86,6 +89,7 @@ struct State {
 struct Version {
     sealed: Vec<Arc<Memtable>>,
     files: Vec<Arc<SortedFile>>,
+    prefixes: PrefixExtractor,
 }
 
 /// Held while the list of files changes.
@@ -240,7 +244,7 @@ impl State {
         }
         let table = Arc::new(std::mem::take(&mut self.active));
         let sealed = std::iter::once(table).chain(self.version.sealed.iter().cloned()).collect();
-        self.version = Arc::new(Version { sealed, files: self.version.files.clone() });
+        self.version = Arc::new(Version { sealed, files: self.version.files.clone(), ..*self.version });
     }
 }
 
@@ -273,9 +277,9 @@ impl Version {
                 }
             }
         }
-        let hash = KeyHash::of(key);
+        let (hash, prefix) = (KeyHash::of(key), self.prefixes.of_key(key));
         for file in &self.files {
-            let found = file.find(key, hash, |found| match found {
+            let found = file.find(key, hash, prefix, |found| match found {
                 Found::Value(value) => Some(Some(Bytes::copy_from_slice(value))),
                 Found::Deleted => Some(None),
                 Found::Nothing => None,
@@ -293,7 +297,7 @@ impl Version {
         let Some(bounds) = scan.bounds() else { return Ok(Some(Vec::new())) };
         let way = if scan.reverse { Way::Descending } else { Way::Ascending };
         let page = || {
-            let layers = newest.map(Layer::Memory).into_iter().chain(self.layers());
+            let layers = newest.map(Layer::Memory).into_iter().chain(self.layers(self.prefixes.of_range(bounds)));
             let mut merge = Merge::new(layers, bounds, way)?;
             let (mut pairs, mut bytes) = (Vec::new(), 0);
             while !scan.is_full(pairs.len(), bytes) && merge.advance()? {
@@ -313,9 +317,11 @@ impl Version {
         page().map_err(|error: io::Error| failed(&error))
     }
 
-    fn layers(&self) -> impl Iterator<Item = Layer<'_>> {
+    /// Those that may say anything of keys with the prefix; all without one.
+    fn layers(&self, prefix: Option<KeyHash>) -> impl Iterator<Item = Layer<'_>> {
         let sealed = self.sealed.iter().map(|table| Layer::Memory(table));
-        sealed.chain(self.files.iter().map(|file| Layer::File(file)))
+        let files = self.files.iter().filter(move |file| prefix.is_none() || file.may_touch(prefix));
+        sealed.chain(files.map(|file| Layer::File(file)))
     }
 }
 
@@ -343,13 +349,15 @@ impl Shared {
         }
         let blocks = config.cache_bytes as usize / BLOCK_BYTES_USUAL;
         let cache = Arc::new(BlockCache::with_weighter(blocks, config.cache_bytes, BlockWeight));
-        let files = numbers.iter().map(|&number| SortedFile::open(&*disk, number, Arc::clone(&cache)).map(Arc::new));
+        let files = numbers
+            .iter()
+            .map(|&number| SortedFile::open(&*disk, number, Arc::clone(&cache), config.prefixes).map(Arc::new));
         let files = files.collect::<io::Result<Vec<_>>>().map_err(|error| match error.kind() {
             io::ErrorKind::NotFound => KvError::Damaged("a file that its manifest names is missing".into()),
             _ => failed(&error),
         })?;
         let last_number = names.iter().filter_map(number_of).max().unwrap_or(0);
-        let version = Arc::new(Version { sealed: Vec::new(), files });
+        let version = Arc::new(Version { sealed: Vec::new(), files, prefixes: config.prefixes });
         Ok(Self {
             disk,
             config,
@@ -402,8 +410,7 @@ impl Shared {
         if layers.is_empty() {
             return Ok(());
         }
-        let rows_max = version.sealed.iter().map(|table| table.rows().len() as u64).sum();
-        let file = self.write_file(&layers, rows_max, &version.files, &AtomicBool::new(false))?;
+        let file = self.write_file(&layers, &version.files, &AtomicBool::new(false))?;
         tracing::debug!(written = ?file.as_ref().map(|file| file.facts), "flushed rows of the state");
         self.change_files(layers.len(), |files| drop(files.splice(0..0, file)))
     }
@@ -435,8 +442,7 @@ impl Shared {
         let Some(Range { start, end }) = compaction::choose(&facts) else { return Ok(false) };
         let (merged, older) = (&version.files[start..end], &version.files[end..]);
         let layers: Vec<_> = merged.iter().map(|file| Layer::File(file)).collect();
-        let rows_max = merged.iter().map(|file| file.facts.rows).sum();
-        let file = self.write_file(&layers, rows_max, older, &self.is_closing)?;
+        let file = self.write_file(&layers, older, &self.is_closing)?;
         tracing::debug!(merged = ?facts[start..end], written = ?file.as_ref().map(|file| file.facts), "merged files of the state");
         self.change_files(0, |files| {
             // A flush may have put new ones before them.
@@ -453,7 +459,6 @@ impl Shared {
     fn write_file(
         &self,
         layers: &[Layer<'_>],
-        rows_max: u64,
         older: &[Arc<SortedFile>],
         is_stopped: &AtomicBool,
     ) -> io::Result<Option<Arc<SortedFile>>> {
@@ -462,8 +467,11 @@ impl Shared {
             files.last_number += 1;
             files.last_number
         };
+        let extractor = self.config.prefixes;
+        let rows_max = layers.iter().map(|layer| layer.rows_max()).sum();
+        let prefixes_max = layers.iter().map(|layer| layer.prefixes_max(extractor)).sum();
         let write = || {
-            let mut writer = Writer::create(&*self.disk, number, rows_max)?;
+            let mut writer = Writer::create(&*self.disk, number, rows_max, extractor, prefixes_max)?;
             let mut merge = Merge::new(layers.iter().copied(), (Bound::Unbounded, Bound::Unbounded), Way::Bulk)?;
             while merge.advance()? {
                 if is_stopped.load(Ordering::Relaxed) {
@@ -508,7 +516,7 @@ impl Shared {
         let mut state = self.write();
         let sealed = &state.version.sealed;
         let sealed = sealed[..sealed.len() - flushed].to_vec();
-        state.version = Arc::new(Version { sealed, files });
+        state.version = Arc::new(Version { sealed, files, ..*before });
         Ok(())
     }
 }

@@ -3,9 +3,19 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use storage::{Engine, Kv, MemoryKv, open_kv};
+use storage::{Engine, Kv, MemoryKv, PrefixExtractor, open_kv};
 
 pub(crate) const ENGINES: [Engine; 3] = [Engine::Lsm, Engine::Sled, Engine::Memory];
+/// Of the keys in these tests some have none, and of the deleted ranges some are within one.
+pub(crate) const PREFIXES: PrefixExtractor = PrefixExtractor {
+    name: "tests",
+    prefix_of: |key| match key {
+        [0, ..] => None,
+        [1 | 255, ..] => key.get(..1),
+        [b'k', ..] => key.get(..5),
+        _ => key.get(..2),
+    },
+};
 
 /// A store that can be closed and opened again.
 pub(crate) struct Store {
@@ -44,7 +54,7 @@ impl Store {
                 self.memory.power_cut(0);
                 Arc::new(self.memory.clone())
             }
-            engine => open_kv(engine, &self.path).unwrap(),
+            engine => open_kv(engine, &self.path, PREFIXES).unwrap(),
         });
     }
 }

@@ -5,7 +5,7 @@ use std::ops::Bound;
 use bytes::Bytes;
 use storage::{Batch, Engine, Kv, Scan};
 
-use crate::engines::{ENGINES, Store};
+use crate::engines::{ENGINES, PREFIXES, Store};
 
 fn on_each_engine(check: impl Fn(&mut Store)) {
     for engine in ENGINES {
@@ -272,7 +272,7 @@ fn a_damaged_sled_store_asks_to_be_reinstalled() {
     store.close();
     let db = std::fs::OpenOptions::new().write(true).open(store.path().join("db")).unwrap();
     db.set_len(0).unwrap();
-    match storage::open_kv(Engine::Sled, store.path()) {
+    match storage::open_kv(Engine::Sled, store.path(), PREFIXES) {
         Err(storage::KvError::Damaged(_)) => {}
         Err(other) => panic!("{other}"),
         Ok(_) => panic!("it opened"),

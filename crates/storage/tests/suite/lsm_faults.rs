@@ -8,11 +8,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use storage::{Batch, Disk, Kv, KvError, LsmConfig, LsmKv, MemoryDisk, Op, OpenMode, Scan};
 
+use crate::engines::PREFIXES;
 use crate::random::Random;
 
 type State = BTreeMap<Bytes, Bytes>;
 
-const CONFIG: LsmConfig = LsmConfig { memtable_bytes: 60_000, cache_bytes: 1 << 20, has_thread: false };
+const CONFIG: LsmConfig =
+    LsmConfig { memtable_bytes: 60_000, cache_bytes: 1 << 20, has_thread: false, prefixes: PREFIXES };
 const KEYS: u64 = 40;
 const STEPS: u64 = 60;
 

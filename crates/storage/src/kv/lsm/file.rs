@@ -1,10 +1,10 @@
 //! A sorted file: rows in the order of their keys, written once and never changed.
 //!
 //! ```text
-//! blocks of rows ─▶ blocks of deleted ranges ─▶ index ─▶ footer
+//! blocks of rows ─▶ blocks of deleted ranges ─▶ prefix filter ─▶ index ─▶ footer
 //! footer: magic | index offset u64 | index length u64 | crc32c of the index u32 | of the footer u32
 //! ```
-//! The index (where each block begins, and a filter of the keys) stays in memory.
+//! The index (where each block begins, and a filter of the keys) and the prefix filter stay in memory.
 
 use std::io;
 use std::ops::Bound;
@@ -16,6 +16,7 @@ use quick_cache::sync::Cache;
 use super::block::{self, Block};
 use super::filter::{Filter, KeyHash};
 use super::layer::{Found, Span, Way};
+use super::prefix::{PrefixExtractor, PrefixFilter};
 use crate::disk::{Disk, DiskFile, OpenMode};
 use crate::kv::KeyRange;
 
@@ -63,6 +64,7 @@ pub(super) struct SortedFile {
     rows: Vec<Fence>,
     ranges: Vec<Fence>,
     filter: Filter,
+    prefixes: Option<PrefixFilter>,
 }
 
 pub(super) fn file_name(number: u64) -> String {
@@ -70,7 +72,12 @@ pub(super) fn file_name(number: u64) -> String {
 }
 
 impl SortedFile {
-    pub(super) fn open(disk: &dyn Disk, number: u64, cache: Arc<BlockCache>) -> io::Result<Self> {
+    pub(super) fn open(
+        disk: &dyn Disk,
+        number: u64,
+        cache: Arc<BlockCache>,
+        extractor: PrefixExtractor,
+    ) -> io::Result<Self> {
         let file = disk.open(&file_name(number), OpenMode::Existing)?;
         let bytes = file.len()?;
         let damaged = || damaged(number, "its index cannot be read");
@@ -93,9 +100,43 @@ impl SortedFile {
         let read = || {
             let facts = Facts { bytes, rows: fields.u64()?, hiding: fields.u64()? };
             let (rows, ranges) = (fields.fences()?, fields.fences()?);
-            Some(Self { number, facts, file, cache, rows, ranges, filter: Filter::from_bytes(fields.0)? })
+            Some(Self {
+                number,
+                facts,
+                file,
+                cache,
+                rows,
+                ranges,
+                filter: Filter::from_bytes(fields.0)?,
+                prefixes: None,
+            })
         };
-        read().ok_or_else(damaged)
+        let mut opened = read().ok_or_else(damaged)?;
+        opened.prefixes = opened.read_prefixes(offset)?.filter(|filter| filter.is_of(extractor));
+        Ok(opened)
+    }
+
+    fn read_prefixes(&self, index_at: u64) -> io::Result<Option<PrefixFilter>> {
+        let damaged = || damaged(self.number, "its prefix filter cannot be read");
+        let last = self.ranges.last().or(self.rows.last());
+        let at = last.map_or(0, |fence| fence.offset.saturating_add(fence.len.into()));
+        let len = index_at.checked_sub(at).and_then(|len| usize::try_from(len).ok()).ok_or_else(damaged)?;
+        if len == 0 {
+            return Ok(None);
+        }
+        let mut stored = vec![0; len];
+        self.file.read_at(at, &mut stored)?;
+        PrefixFilter::read(&stored).map(Some).ok_or_else(damaged)
+    }
+
+    /// See [`PrefixFilter::may_touch`].
+    pub(super) fn may_touch(&self, prefix: Option<KeyHash>) -> bool {
+        self.prefixes.as_ref().is_none_or(|filter| filter.may_touch(prefix))
+    }
+
+    /// For the size of a filter.
+    pub(super) fn prefixes_max(&self) -> u64 {
+        self.prefixes.as_ref().map_or(self.facts.rows, |filter| filter.count)
     }
 
     pub(super) fn may_hold(&self, key: KeyHash) -> bool {
@@ -114,7 +155,13 @@ impl SortedFile {
     }
 
     /// Calls `take` with what the file says of the key.
-    pub(super) fn find<T>(&self, key: &[u8], hash: KeyHash, take: impl FnOnce(Found<'_>) -> T) -> io::Result<T> {
+    pub(super) fn find<T>(
+        &self,
+        key: &[u8],
+        hash: KeyHash,
+        prefix: Option<KeyHash>,
+        take: impl FnOnce(Found<'_>) -> T,
+    ) -> io::Result<T> {
         if self.may_hold(hash)
             && let Some(at) = fence_of(&self.rows, key)
         {
@@ -127,7 +174,7 @@ impl SortedFile {
                 return Ok(take(value.map_or(Found::Deleted, Found::Value)));
             }
         }
-        let is_deleted = !self.ranges.is_empty() && self.span(key)?.is_deleted;
+        let is_deleted = !self.ranges.is_empty() && self.may_touch(prefix) && self.span(key)?.is_deleted;
         Ok(take(if is_deleted { Found::Deleted } else { Found::Nothing }))
     }
 
@@ -290,12 +337,20 @@ pub(super) struct Writer {
     /// Once there is a deleted range, no row follows.
     ranges: Option<Vec<Fence>>,
     filter: Filter,
+    extractor: PrefixExtractor,
+    prefixes: PrefixFilter,
     pub(super) facts: Facts,
 }
 
 impl Writer {
-    /// For up to `rows_max` rows.
-    pub(super) fn create(disk: &dyn Disk, number: u64, rows_max: u64) -> io::Result<Self> {
+    /// For up to `rows_max` rows with `prefixes_max` prefixes.
+    pub(super) fn create(
+        disk: &dyn Disk,
+        number: u64,
+        rows_max: u64,
+        extractor: PrefixExtractor,
+        prefixes_max: u64,
+    ) -> io::Result<Self> {
         Ok(Self {
             number,
             file: disk.open(&file_name(number), OpenMode::CreateNew)?,
@@ -308,6 +363,8 @@ impl Writer {
             rows: Vec::new(),
             ranges: None,
             filter: Filter::new(rows_max),
+            extractor,
+            prefixes: PrefixFilter::new(extractor, prefixes_max),
             facts: Facts::default(),
         })
     }
@@ -320,6 +377,7 @@ impl Writer {
         self.last.clear();
         self.last.extend_from_slice(key);
         self.filter.add(hash);
+        self.prefixes.add_row(self.extractor.of_key(key));
         self.facts.rows += 1;
         block::push_row(&mut self.raw, key, value);
         if self.raw.len() >= BLOCK_BYTES { self.end_block() } else { Ok(()) }
@@ -334,6 +392,7 @@ impl Writer {
         if self.raw.is_empty() {
             self.from = start.into();
         }
+        self.prefixes.add_range(self.extractor.of_range((Bound::Included(start), Bound::Excluded(end))));
         block::push_row(&mut self.raw, start, Some(end));
         if self.raw.len() >= BLOCK_BYTES { self.end_block() } else { Ok(()) }
     }
@@ -344,12 +403,14 @@ impl Writer {
         if self.rows.is_empty() && self.ranges.is_none() {
             return Ok(None);
         }
+        self.prefixes.write(&mut self.out);
         self.write_index();
         self.write_out()?;
         self.file.sync_data()?;
         let facts = Facts { bytes: self.at, ..self.facts };
-        let Self { number, file, rows, ranges, filter, .. } = self;
-        Ok(Some(SortedFile { number, facts, file, cache, rows, ranges: ranges.unwrap_or_default(), filter }))
+        let Self { number, file, rows, ranges, filter, prefixes, .. } = self;
+        let (ranges, prefixes) = (ranges.unwrap_or_default(), Some(prefixes));
+        Ok(Some(SortedFile { number, facts, file, cache, rows, ranges, filter, prefixes }))
     }
 
     fn end_block(&mut self) -> io::Result<()> {

@@ -14,7 +14,7 @@ pub(super) struct Filter {
 }
 
 /// What a filter wants to know of a key.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct KeyHash(u64);
 
 impl KeyHash {

@@ -7,6 +7,7 @@ use std::ops::Bound;
 
 use super::file::{FileCursor, SortedFile};
 use super::memtable::{Key, Memtable, Value, range};
+use super::prefix::PrefixExtractor;
 use crate::kv::KeyRange;
 
 /// What one layer says of a key.
@@ -43,6 +44,20 @@ pub(super) enum Layer<'a> {
 }
 
 impl<'a> Layer<'a> {
+    pub(super) fn rows_max(self) -> u64 {
+        match self {
+            Self::Memory(table) => table.rows().len() as u64,
+            Self::File(file) => file.facts.rows,
+        }
+    }
+
+    pub(super) fn prefixes_max(self, extractor: PrefixExtractor) -> u64 {
+        match self {
+            Self::Memory(table) => extractor.count(table.rows().keys().map(Key::bytes)) + table.ranges().len() as u64,
+            Self::File(file) => file.prefixes_max(),
+        }
+    }
+
     fn span(self, key: &[u8]) -> io::Result<Span> {
         match self {
             Self::Memory(table) => Ok(table.span(key)),

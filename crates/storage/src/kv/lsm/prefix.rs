@@ -1,0 +1,154 @@
+//! Prefix filters: rows that belong together are read by their common prefix, and most files have none of them.
+//! Without a filter, such a read costs a block of every file, and so grows with the store.
+//!
+//! ```text
+//! crc32c of the rest u32 | hash of the extractor's name u64 | prefixes u64 | has wide ranges u8 | filter
+//! ```
+//! This lies between the last block of a file and its index, where versions that do not know of it never look. Files
+//! that they wrote have none, and are read in any case.
+
+use std::ops::Bound;
+
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::filter::{Filter, KeyHash};
+use crate::kv::{KeyRange, behind_prefix};
+
+/// Tells which rows belong together.
+#[derive(Clone, Copy, Debug)]
+pub struct PrefixExtractor {
+    /// Files remember it, and their filters count only for the same. Other answers need another name.
+    pub name: &'static str,
+    /// The beginning of a key, if it is of such rows. All bytes that begin so must have the same answer.
+    pub prefix_of: fn(&[u8]) -> Option<&[u8]>,
+}
+
+impl PrefixExtractor {
+    /// No rows belong together.
+    pub const NONE: Self = Self { name: "", prefix_of: |_| None };
+
+    pub(super) fn of_key(self, key: &[u8]) -> Option<KeyHash> {
+        (self.prefix_of)(key).map(KeyHash::of)
+    }
+
+    /// The prefix that all keys within the bounds have.
+    pub(super) fn of_range(self, (start, end): KeyRange<'_>) -> Option<KeyHash> {
+        let (Bound::Included(start) | Bound::Excluded(start)) = start else { return None };
+        let prefix = (self.prefix_of)(start)?;
+        let is_within = match end {
+            Bound::Included(end) => end.starts_with(prefix),
+            Bound::Excluded(end) => end.starts_with(prefix) || behind_prefix(prefix).as_deref() == Some(end),
+            Bound::Unbounded => false,
+        };
+        is_within.then(|| KeyHash::of(prefix))
+    }
+
+    /// How many prefixes there are among sorted keys.
+    pub(super) fn count<'a>(self, keys: impl Iterator<Item = &'a [u8]>) -> u64 {
+        let mut last = None;
+        keys.filter_map(self.prefix_of).filter(|prefix| last.replace(*prefix) != Some(*prefix)).count() as u64
+    }
+
+    fn id(self) -> u64 {
+        xxh3_64(self.name.as_bytes())
+    }
+}
+
+/// The prefixes of which a file has rows or deleted ranges.
+pub(super) struct PrefixFilter {
+    extractor_id: u64,
+    filter: Filter,
+    pub(super) count: u64,
+    last: Option<KeyHash>,
+    /// Some deleted range is not within one prefix, so that it may hide anything.
+    has_wide_ranges: bool,
+}
+
+impl PrefixFilter {
+    /// For up to so many prefixes.
+    pub(super) fn new(extractor: PrefixExtractor, prefixes: u64) -> Self {
+        let filter = Filter::new(prefixes);
+        Self { extractor_id: extractor.id(), filter, count: 0, last: None, has_wide_ranges: false }
+    }
+
+    pub(super) fn is_of(&self, extractor: PrefixExtractor) -> bool {
+        self.extractor_id == extractor.id()
+    }
+
+    pub(super) fn add_row(&mut self, prefix: Option<KeyHash>) {
+        if let Some(prefix) = prefix
+            && self.last.replace(prefix) != Some(prefix)
+        {
+            self.filter.add(prefix);
+            self.count += 1;
+        }
+    }
+
+    pub(super) fn add_range(&mut self, prefix: Option<KeyHash>) {
+        self.has_wide_ranges |= prefix.is_none();
+        self.add_row(prefix);
+    }
+
+    /// Whether the file may say anything of keys with the prefix. Of keys without one: whether a range may hide them.
+    pub(super) fn may_touch(&self, prefix: Option<KeyHash>) -> bool {
+        self.has_wide_ranges || prefix.is_some_and(|prefix| self.filter.may_hold(prefix))
+    }
+
+    pub(super) fn write(&self, out: &mut Vec<u8>) {
+        let at = out.len();
+        out.extend([0; 4]);
+        out.extend(self.extractor_id.to_le_bytes());
+        out.extend(self.count.to_le_bytes());
+        out.push(self.has_wide_ranges.into());
+        out.extend(self.filter.to_bytes());
+        let crc = crc32c::crc32c(&out[at + 4..]);
+        out[at..at + 4].copy_from_slice(&crc.to_le_bytes());
+    }
+
+    /// `None` when the bytes are not what was written.
+    pub(super) fn read(stored: &[u8]) -> Option<Self> {
+        let (crc, covered) = stored.split_first_chunk()?;
+        if crc32c::crc32c(covered) != u32::from_le_bytes(*crc) {
+            return None;
+        }
+        let (extractor_id, rest) = covered.split_first_chunk()?;
+        let (count, rest) = rest.split_first_chunk()?;
+        let (has_wide_ranges, filter) = rest.split_first()?;
+        Some(Self {
+            extractor_id: u64::from_le_bytes(*extractor_id),
+            filter: Filter::from_bytes(filter)?,
+            count: u64::from_le_bytes(*count),
+            last: None,
+            has_wide_ranges: *has_wide_ranges != 0,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::ops::Bound::{Excluded, Included, Unbounded};
+
+    use super::*;
+
+    const TWO: PrefixExtractor = PrefixExtractor { name: "two", prefix_of: |key| key.get(..2) };
+
+    #[test]
+    fn a_range_has_a_prefix_only_if_all_its_keys_have() {
+        let of =
+            |start: Bound<&str>, end: Bound<&str>| TWO.of_range((start.map(str::as_bytes), end.map(str::as_bytes)));
+        for (start, end) in [(Included("ab"), Excluded("ac")), (Excluded("ab1"), Included("ab9"))] {
+            assert_eq!(of(start, end), Some(KeyHash::of(b"ab")), "{start:?} {end:?}");
+        }
+        for end in [Included("ac"), Excluded("ac\0"), Excluded("b"), Unbounded] {
+            assert_eq!(of(Included("ab"), end), None, "{end:?}");
+        }
+        for start in [Included("a"), Unbounded] {
+            assert_eq!(of(start, Excluded("ab1")), None, "{start:?}");
+        }
+    }
+
+    #[test]
+    fn neighbours_count_once() {
+        assert_eq!(TWO.count(["a", "ab", "ab1", "ab2", "ac1", "b"].map(str::as_bytes).into_iter()), 2);
+    }
+}

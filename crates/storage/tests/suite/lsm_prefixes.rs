@@ -1,0 +1,86 @@
+//! What reads of the default engine cost, in blocks. What they find is the matter of `kv_model`.
+
+use std::sync::Arc;
+
+use storage::{Batch, Kv, LsmConfig, LsmKv, MemoryDisk, PrefixExtractor, Scan};
+
+/// Too few to be merged.
+const FILES: u8 = 7;
+const OWNERS: u8 = 10 * FILES;
+const OWNER: PrefixExtractor =
+    PrefixExtractor { name: "owner", prefix_of: |key| key.get(..2).filter(|prefix| prefix[0] == b'r') };
+
+/// Without a cache.
+fn open(disk: &MemoryDisk, prefixes: PrefixExtractor) -> LsmKv {
+    let config = LsmConfig { memtable_bytes: 1 << 20, cache_bytes: 0, has_thread: false, prefixes };
+    LsmKv::open(Arc::new(disk.clone()), config).unwrap()
+}
+
+fn flush(kv: &LsmKv, fill: impl FnOnce(&mut Batch)) {
+    let mut batch = Batch::default();
+    fill(&mut batch);
+    kv.write(batch).unwrap();
+    kv.checkpoint().unwrap();
+}
+
+/// Each owner has three rows in one of the files; each file deletes those of an owner that has none.
+fn filled(prefixes: PrefixExtractor) -> MemoryDisk {
+    let disk = MemoryDisk::new();
+    let kv = open(&disk, prefixes);
+    for file in 0..FILES {
+        flush(&kv, |batch| {
+            for owner in (file..OWNERS).step_by(FILES.into()) {
+                (0..3).for_each(|row| batch.put(vec![b'r', owner, row], "value"));
+            }
+            batch.delete_range(vec![b'r', OWNERS + 2 * file], vec![b'r', OWNERS + 2 * file + 1]);
+        });
+    }
+    disk
+}
+
+fn rows_of(kv: &LsmKv, owner: u8) -> usize {
+    kv.scan(&Scan::prefix(vec![b'r', owner], 10)).unwrap().len()
+}
+
+fn blocks_for_each_owner(disk: &MemoryDisk, prefixes: PrefixExtractor) -> u64 {
+    let kv = open(disk, prefixes);
+    let before = disk.reads();
+    for owner in 0..OWNERS {
+        assert_eq!(rows_of(&kv, owner), 3);
+    }
+    (disk.reads() - before) / u64::from(OWNERS)
+}
+
+#[test]
+fn only_the_file_with_the_rows_is_read() {
+    assert_eq!(blocks_for_each_owner(&filled(OWNER), OWNER), 1);
+}
+
+#[test]
+fn filters_of_another_extractor_are_not_believed() {
+    assert_eq!(blocks_for_each_owner(&filled(PrefixExtractor::NONE), OWNER), u64::from(FILES));
+}
+
+#[test]
+fn what_others_have_deleted_is_not_read_to_find_that_a_key_is_new() {
+    let disk = filled(OWNER);
+    let kv = open(&disk, OWNER);
+    let before = disk.reads();
+    assert_eq!((kv.get(b"s").unwrap(), kv.get(&[b'r', 255, 0]).unwrap()), (None, None));
+    assert_eq!(disk.reads(), before);
+}
+
+#[test]
+fn deleted_ranges_hide_rows_whether_they_are_of_one_prefix_or_of_more() {
+    let disk = MemoryDisk::new();
+    let kv = open(&disk, OWNER);
+    flush(&kv, |batch| (0..OWNERS).for_each(|owner| batch.put(vec![b'r', owner, 0], "value")));
+    flush(&kv, |batch| batch.delete_range(vec![b'r', 1], vec![b'r', 2]));
+    flush(&kv, |batch| batch.delete_range(vec![b'r', 3], vec![b'r', 5]));
+    for kv in [kv, open(&disk, OWNER)] {
+        for (owner, rows) in (0..).zip([1, 0, 1, 0, 0, 1]) {
+            assert_eq!(rows_of(&kv, owner), rows, "{owner}");
+            assert_eq!(kv.get(&[b'r', owner, 0]).unwrap().is_some(), rows == 1, "{owner}");
+        }
+    }
+}
