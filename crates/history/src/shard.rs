@@ -29,6 +29,7 @@ mod kinds;
 mod leader;
 mod limits;
 mod query;
+mod readers;
 mod reads;
 mod reclaim;
 mod record;

@@ -8,8 +8,8 @@
 //! One offer per partition is under way at a time, so tasks keep their order: by priority,
 //! then by age. What matching refuses waits here, and beyond a bound in the PENDING rows only.
 //! No queue may fill the room: at the bound, the longest leave the newest of their tasks to the
-//! rows, so that a queue without workers never holds up another. They get them back once they
-//! have lost half of what they kept.
+//! rows, so that a queue without workers never holds up another. Once they have lost half of what
+//! they kept they are refilled: rows are read until they have as much again.
 //!
 //! A partition that was loaded anew has lost what it had accepted. Its answers say so; where
 //! tasks are out and nothing is offered, it is asked now and then.
@@ -30,6 +30,7 @@ use tokio::time::Instant;
 
 use super::Context;
 use super::count;
+use super::waiting::Aim;
 use super::worker::run_of;
 use crate::run::RunKey;
 
@@ -79,6 +80,22 @@ struct Standing {
     place: Option<Place>,
 }
 
+/// Some tasks of a queue are in the PENDING rows only.
+#[derive(Clone, Copy)]
+struct Cut {
+    /// How many stayed here.
+    kept: usize,
+    /// None of the others is more urgent than this.
+    priority: i32,
+}
+
+impl Cut {
+    fn and(self, other: Option<Self>) -> Self {
+        other
+            .map_or(self, |other| Self { kept: self.kept.min(other.kept), priority: self.priority.min(other.priority) })
+    }
+}
+
 #[derive(Default)]
 struct Queue {
     waiting: BTreeMap<Place, TaskRef>,
@@ -95,8 +112,7 @@ struct Queue {
     generation: u64,
     /// When matching last said anything.
     heard: Option<Instant>,
-    /// More of its tasks are in the PENDING rows only, since so many waited here.
-    cut_at: Option<usize>,
+    cut: Option<Cut>,
 }
 
 impl Queue {
@@ -106,17 +122,25 @@ impl Queue {
             && self.out == 0
             && self.offered.is_none()
             && self.blocked_until.is_none()
-            && self.cut_at.is_none()
+            && self.cut.is_none()
     }
 
-    /// Whether a new task comes after some that are in the PENDING rows only.
-    fn is_cut(&self, priority: i32) -> bool {
-        self.cut_at.is_some() && self.waiting.last_key_value().is_some_and(|(last, _)| priority >= last.0)
+    /// Leaves a new task to the PENDING rows if it comes after some that are there only, and says so.
+    fn leaves(&mut self, priority: i32) -> bool {
+        let is_last = self.waiting.last_key_value().is_some_and(|(last, _)| priority >= last.0);
+        let Some(cut) = self.cut.as_mut().filter(|_| is_last) else { return false };
+        cut.priority = cut.priority.min(priority);
+        true
+    }
+
+    /// As many wait as were kept, and none in the rows would go before them.
+    fn has_enough(&self, cut: Cut) -> bool {
+        self.counts.range(..=cut.priority).map(|(_, count)| count).sum::<u64>() >= cut.kept as u64
     }
 
     /// Half of what was kept is gone: time to look for the rest.
     fn wants_more(&self) -> bool {
-        self.cut_at.is_some_and(|kept| self.waiting.len() * 2 < kept)
+        self.cut.is_some_and(|cut| self.waiting.len() * 2 < cut.kept)
     }
 
     fn push(&mut self, place: Place, reference: TaskRef) {
@@ -173,6 +197,8 @@ pub(super) struct Dispatch {
     overflowed: bool,
     /// A queue with more tasks there has room again.
     wants_more: bool,
+    /// Queues whose rows are being read, and how they were cut before. Meanwhile they take all that comes.
+    refilling: BTreeMap<QueueKey, Cut>,
     /// Whose partition lost tasks that it had accepted.
     lost: BTreeSet<QueueKey>,
     /// When partitions that were silent are asked again.
@@ -192,6 +218,7 @@ impl Dispatch {
             last_place: 0,
             overflowed: false,
             wants_more: false,
+            refilling: BTreeMap::new(),
             lost: BTreeSet::new(),
             next_check: None,
             offers: FuturesUnordered::new(),
@@ -201,6 +228,24 @@ impl Dispatch {
     /// Takes the task, unless it is known already or there is no room.
     pub(super) fn push(&mut self, run: &RunKey, task: &Task, tasks_max: usize) {
         let (queue, reference) = describe(run, task);
+        self.take(run, queue, reference, tasks_max);
+    }
+
+    /// The same for one from the rows. Only these end a refill: new ones must not keep it from getting anywhere.
+    pub(super) fn push_found(&mut self, run: &RunKey, task: &Task, tasks_max: usize) {
+        let (queue, reference) = describe(run, task);
+        let Some(&before) = self.refilling.get(&queue) else { return self.take(run, queue, reference, tasks_max) };
+        self.take(run, queue.clone(), reference, tasks_max);
+        if let Some(state) = self.queues.get_mut(&queue)
+            && let cut = before.and(state.cut)
+            && state.has_enough(cut)
+        {
+            state.cut = Some(cut);
+            self.refilling.remove(&queue);
+        }
+    }
+
+    fn take(&mut self, run: &RunKey, queue: QueueKey, reference: TaskRef, tasks_max: usize) {
         let key = key_of(run, queue.kind, &reference);
         if self.outstanding.contains_key(&key) {
             return;
@@ -224,7 +269,8 @@ impl Dispatch {
 
     /// Whether a task of the queue waits here. If not, it is found in the PENDING rows later.
     fn keeps(&mut self, queue: &QueueKey, priority: i32, tasks_max: usize) -> bool {
-        let comes_after_cut = |dispatch: &Self| dispatch.queues.get(queue).is_some_and(|queue| queue.is_cut(priority));
+        let comes_after_cut =
+            |dispatch: &mut Self| dispatch.queues.get_mut(queue).is_some_and(|queue| queue.leaves(priority));
         if comes_after_cut(self) {
             return false;
         }
@@ -247,9 +293,9 @@ impl Dispatch {
         }
         for (key, queue) in &mut self.queues {
             while queue.waiting.len() > share {
-                queue.cut_at = Some(share);
                 let newest = queue.waiting.last_key_value().map(|(place, _)| *place);
                 let Some(reference) = newest.and_then(|place| queue.remove(&place)) else { break };
+                queue.cut = Some(Cut { kept: share, priority: priority_of(&reference) }.and(queue.cut));
                 self.outstanding.remove(&key_of(&run_of(&reference), key.kind, &reference));
                 self.waiting -= 1;
             }
@@ -445,18 +491,31 @@ impl Dispatch {
         true
     }
 
-    /// Whether the PENDING rows must be read again, since there is room for what was left to them.
-    pub(super) fn take_overflow(&mut self, tasks_max: usize) -> bool {
+    /// Which PENDING rows must be read, since there is room for what was left to them.
+    pub(super) fn take_overflow(&mut self, tasks_max: usize) -> Option<Aim> {
         let has_room = self.wants_more || self.overflowed && self.waiting < tasks_max / 2;
         if !has_room {
-            return false;
+            return None;
         }
-        (self.overflowed, self.wants_more) = (false, false);
-        self.queues.retain(|_, queue| {
-            queue.cut_at = None;
+        self.wants_more = false;
+        self.queues.retain(|key, queue| {
+            if let Some(cut) = queue.cut.filter(|cut| !queue.has_enough(*cut)) {
+                queue.cut = None;
+                self.refilling.insert(key.clone(), cut);
+            }
             !queue.is_idle()
         });
-        true
+        Some(if std::mem::take(&mut self.overflowed) { Aim::All } else { Aim::Refill })
+    }
+
+    /// Whether some queue wants more of its rows.
+    pub(super) fn is_refilling(&self) -> bool {
+        !self.refilling.is_empty()
+    }
+
+    /// All rows were read: who has not got enough has all there is, or was cut anew.
+    pub(super) fn found_all(&mut self) {
+        self.refilling.clear();
     }
 
     /// Partitions may have new owners. Their answers tell whether they lost what was accepted before.
@@ -553,7 +612,7 @@ mod tests {
     fn push(dispatch: &mut Dispatch, queue: &str, numbers: std::ops::Range<i64>) {
         for number in numbers {
             let (run, task) = task(queue, number);
-            dispatch.push(&run, &task, 16);
+            dispatch.push_found(&run, &task, 16);
         }
     }
 
@@ -577,19 +636,20 @@ mod tests {
         assert_eq!(waiting(&dispatch, "alive"), [100, 101, 102], "a short queue is not cut for a long one");
         // Nobody takes any: reading the rows again would only find the same.
         for _ in 0..3 {
-            assert!(!dispatch.take_overflow(16));
+            assert_eq!(dispatch.take_overflow(16), None);
             push(&mut dispatch, "alive", 103..104);
             start(&mut dispatch, "alive", 103);
         }
         for number in 0..4 {
             start(&mut dispatch, "dead", number);
-            assert!(!dispatch.take_overflow(16));
+            assert_eq!(dispatch.take_overflow(16), None);
         }
         start(&mut dispatch, "dead", 4);
-        assert!(dispatch.take_overflow(16));
+        assert_eq!(dispatch.take_overflow(16), Some(Aim::Refill));
         push(&mut dispatch, "dead", 5..40);
-        assert_eq!(waiting(&dispatch, "dead")[..4], [5, 6, 7, 8]);
-        assert!(!dispatch.take_overflow(16));
+        assert_eq!(waiting(&dispatch, "dead"), (5..13).collect::<Vec<_>>());
+        assert!(!dispatch.is_refilling(), "it has as many as it had");
+        assert_eq!(dispatch.take_overflow(16), None);
     }
 
     #[test]
@@ -598,10 +658,10 @@ mod tests {
         for queue in 0..20 {
             push(&mut dispatch, &queue.to_string(), queue..queue + 1);
         }
-        assert_eq!((dispatch.waiting, dispatch.take_overflow(16)), (16, false));
+        assert_eq!((dispatch.waiting, dispatch.take_overflow(16)), (16, None));
         for queue in 0..9 {
             start(&mut dispatch, &queue.to_string(), queue);
         }
-        assert!(dispatch.take_overflow(16));
+        assert_eq!(dispatch.take_overflow(16), Some(Aim::All));
     }
 }

@@ -16,10 +16,10 @@ use temporalio_protos::temporal::api::workflowservice::v1::{
     GetWorkflowExecutionHistoryRequest, GetWorkflowExecutionHistoryResponse, GetWorkflowExecutionHistoryReverseRequest,
     GetWorkflowExecutionHistoryReverseResponse,
 };
-use tokio::sync::oneshot;
 
 use super::input::Answer;
 use super::leader::{Fault, Leader};
+use super::readers::Awaited;
 use super::reads::Page;
 use super::requests::{Caller, named};
 use crate::error;
@@ -49,7 +49,7 @@ impl Leader {
                 {
                     Ok(Answer::bound_to(&run))
                 }
-                (true, true) => self.wait_for_events(&run, &HistoryPageToken::at(&run, next, next)),
+                (true, true) => self.wait_for(Awaited::End, &run, next),
                 (true, false) => self.answer_page(Page::default(), None),
             };
         }
@@ -60,7 +60,7 @@ impl Leader {
         if request.wait_new_event && view.first_event_id == view.next_event_id {
             view.next_event_id = next;
             if view.first_event_id == next && is_running {
-                return self.wait_for_events(&run, &HistoryPageToken::at(&run, next, next));
+                return self.wait_for(Awaited::AnyEvent, &run, next);
             }
         }
         self.answer_events(request, &run, view)
@@ -147,24 +147,10 @@ impl Leader {
         Ok(Answer::body(encode_page(&page.pieces, token)))
     }
 
-    fn wait_for_events(&mut self, run: &RunKey, token: &HistoryPageToken) -> Result<Answer, Fault> {
-        let empty = encode_page(&[], Some(token));
-        if self.waiters.len() >= self.context.config.history_waiters_max && !self.waiters.contains_key(run) {
-            self.waiters.retain(|_, waiters| {
-                waiters.retain(|waiter| !waiter.is_closed());
-                !waiters.is_empty()
-            });
-            if self.waiters.len() >= self.context.config.history_waiters_max {
-                return Err(error::shard_busy().into());
-            }
-        }
-        let (wake_up, wake) = oneshot::channel();
-        let waiters = self.waiters.entry(run.clone()).or_default();
-        waiters.retain(|waiter| !waiter.is_closed());
-        if waiters.len() >= self.context.config.history_waiters_max {
-            return Err(error::shard_busy().into());
-        }
-        waiters.push(wake_up);
+    fn wait_for(&mut self, awaited: Awaited, run: &RunKey, next: i64) -> Result<Answer, Fault> {
+        let empty = encode_page(&[], Some(&HistoryPageToken::at(run, next, next)));
+        let wake =
+            self.readers.add(run, awaited, self.context.config.history_waiters_max).ok_or_else(error::shard_busy)?;
         Ok(Answer::WaitForEvents { run_id: run.run_id.as_str().to_owned(), empty, wake })
     }
 }

@@ -19,7 +19,7 @@ use execution::{batch, schedule};
 use futures_util::future::{BoxFuture, FutureExt as _};
 use futures_util::stream::{FuturesOrdered, FuturesUnordered, StreamExt};
 use storage::KvError;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 use tokio::task::yield_now;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
@@ -36,12 +36,13 @@ use super::input::{Answer, Input, ReplyTo};
 use super::kinds::Kept;
 use super::limits::NamespaceLimits;
 use super::query::BufferedQuery;
+use super::readers::Readers;
 use super::reclaim::Reclaim;
 use super::timers::{TimerError, Timers};
 use super::update::{UpdateNews, Updates};
+use super::waiting::{Aim, Search};
 use crate::error;
 use crate::run::RunKey;
-use crate::table::scan::CellScan;
 
 /// The clock is looked at again at least this often, so that a jump of it is noticed.
 const SLEEP_MAX: std::time::Duration = std::time::Duration::from_secs(1);
@@ -119,7 +120,7 @@ pub(super) struct Leader {
     pub(super) paces: Paces,
     // Ordered, so that callers are woken in one order when a term ends.
     pub(super) queries: BTreeMap<RunKey, Vec<BufferedQuery>>,
-    pub(super) waiters: BTreeMap<RunKey, Vec<oneshot::Sender<()>>>,
+    pub(super) readers: Readers,
     pub(super) limits: NamespaceLimits,
     pub(super) reclaim: Reclaim,
     pub(super) archival: Archival,
@@ -137,13 +138,9 @@ pub(super) struct Leader {
     /// Answers that show only committed state.
     ready: Vec<Pending>,
     /// Runs with tasks that are still to be offered, by a scan.
-    pub(super) pending_scan: Option<CellScan>,
-    /// The PENDING rows are read again once the log is applied up to this index.
-    pub(super) scan_after: Option<u64>,
+    pub(super) search: Search,
     /// Until then workflow tasks that a scan finds are left to the workers that may have them.
     pub(super) patient_until: Instant,
-    /// Such tasks were left.
-    pub(super) left_some: bool,
     now: Timestamp,
     /// Runs written since the last check, if anybody checks.
     pub(super) written: BTreeSet<RunKey>,
@@ -158,6 +155,10 @@ impl Leader {
     pub(super) fn new(context: Arc<Context>, term: Term, next_seq: u64) -> Self {
         let config = &context.config;
         super::reads::count_from_zero();
+        let mut search = Search::new(context.cells);
+        if !Planted::ForgetTasks.is_on() {
+            search.want(Aim::All, 0);
+        }
         Self {
             term,
             cache: Cache::new(config),
@@ -168,7 +169,7 @@ impl Leader {
             batches: Kept::default(),
             paces: Paces::default(),
             queries: BTreeMap::new(),
-            waiters: BTreeMap::new(),
+            readers: Readers::default(),
             limits: NamespaceLimits::new(config.limits.clone()),
             reclaim: Reclaim::default(),
             archival: Archival::new(),
@@ -182,10 +183,8 @@ impl Leader {
             commits: FuturesOrdered::new(),
             barriers: FuturesUnordered::new(),
             ready: Vec::new(),
-            pending_scan: Some(CellScan::new(context.cells)).filter(|_| !Planted::ForgetTasks.is_on()),
-            scan_after: None,
+            search,
             patient_until: Instant::now() + config.adoption_window,
-            left_some: false,
             now: Timestamp::ZERO,
             written: BTreeSet::new(),
             depends: 0,
@@ -321,6 +320,7 @@ impl Leader {
             }
             let may_pull = self.in_flight.len() < self.context.config.pipeline_depth;
             let pull_max = self.context.config.batch_inputs_max;
+            let awaited = self.search.awaited();
             tokio::select! {
                 biased;
                 () = shutdown.cancelled() => return Stop::Shutdown,
@@ -352,7 +352,7 @@ impl Leader {
                 }
                 Ok(()) = members.changed() => self.dispatch.owners_changed(),
                 Ok(()) = namespaces.changed() => self.reclaim.wake(),
-                () = self.context.group.applied(self.scan_after.unwrap_or(0)), if may_pull && self.scan_after.is_some() => {}
+                () = self.context.group.applied(awaited.unwrap_or(0)), if may_pull && awaited.is_some() => {}
                 _ = inputs.recv_many(pulled, pull_max), if may_pull => {
                     // Whoever else is ready to run may want to ask, too: what is written together costs less.
                     yield_now().await;
@@ -392,17 +392,7 @@ impl Leader {
         self.propose();
         self.flush_ready();
         self.dispatch.pump(&self.context);
-        if self.dispatch.take_lost() {
-            self.find_pending();
-        }
-        // A scan under way may have passed what does not fit now.
-        if self.pending_scan.is_none() && self.scan_after.is_none() {
-            let overflowed = self.dispatch.take_overflow(self.context.config.dispatch_tasks_max)
-                | self.errands.take_overflow(self.context.config.errands_max);
-            if overflowed {
-                self.find_pending();
-            }
-        }
+        self.plan_search();
         self.schedules.evict(self.applied_seq);
         self.batches.evict(self.applied_seq);
         Ok(if has_more { None } else { Some(self.next_wake()) })
@@ -489,7 +479,7 @@ impl Leader {
         let AfterCommit { replies, tasks, errands, found, changed, deliveries, queries, updates } = after;
         self.ready.extend(replies);
         for (run, task) in tasks {
-            self.push_task(&run, &task, Origin::Decided);
+            self.push_task(&run, &task);
         }
         let errands_max = self.context.config.errands_max;
         let decided = errands.into_iter().map(|(run, errand)| (run, errand, Origin::Decided));
@@ -497,9 +487,8 @@ impl Leader {
         {
             self.errands.push(&run, errand, origin, errands_max);
         }
-        for run in changed {
-            // Dropping the other end wakes the reader.
-            self.waiters.remove(&run);
+        for (run, come) in changed {
+            self.readers.wake(&run, come);
         }
         for delivery in deliveries {
             self.deliver(delivery);
@@ -513,11 +502,11 @@ impl Leader {
         }
     }
 
-    pub(super) fn push_task(&mut self, run: &RunKey, task: &Task, origin: Origin) {
+    fn push_task(&mut self, run: &RunKey, task: &Task) {
         let config = &self.context.config;
         match task {
             Task::Errand(errand) => {
-                self.errands.push(run, Errand::Workflow(*errand), origin, config.errands_max);
+                self.errands.push(run, Errand::Workflow(*errand), Origin::Decided, config.errands_max);
             }
             task => self.dispatch.push(run, task, config.dispatch_tasks_max),
         }
@@ -581,7 +570,7 @@ impl Leader {
         }
         let now = self.context.clock.now();
         let timer = Instant::now() + self.timers.next_wake().since(now).min(SLEEP_MAX);
-        let left = Some(self.patient_until).filter(|_| self.left_some);
+        let left = Some(self.patient_until).filter(|_| self.search.has_left_some() && self.search.is_idle());
         let retries = [self.dispatch.next_retry(), self.errands.next_retry(), self.archival.next_retry(), left];
         retries.into_iter().flatten().fold(timer, Instant::min)
     }

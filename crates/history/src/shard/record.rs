@@ -12,6 +12,7 @@ use super::count;
 use super::draft::Draft;
 use super::input::QueryOutcome;
 use super::leader::{Fault, Leader};
+use super::readers::Awaited;
 use crate::heat;
 use crate::run::RunKey;
 use crate::table::{current, event, expired, pending, state, timer, visible};
@@ -79,7 +80,8 @@ impl Leader {
                 }
             });
         }
-        self.record_events(&run, &changes);
+        let come = if state.delete_after().is_some() { Awaited::End } else { Awaited::AnyEvent };
+        self.record_events(&run, &changes, come);
         self.building.after.tasks.extend(tasks.into_iter().map(|task| (run.clone(), task)));
         self.cache.update(&run, |entry| entry.state = Some(state));
         if is_durable {
@@ -91,7 +93,7 @@ impl Leader {
     }
 
     /// The events of the decision are one value.
-    fn record_events(&mut self, run: &RunKey, changes: &[Change]) {
+    fn record_events(&mut self, run: &RunKey, changes: &[Change], come: Awaited) {
         let events = changes.iter().filter_map(|change| match change {
             Change::Event(event) => Some(&**event),
             _ => None,
@@ -100,7 +102,7 @@ impl Leader {
         let last = events.clone().next_back().map_or(first.event_id, |event| event.event_id);
         let bytes = wire::encode_history(events);
         self.building.put(event::key(run, first.event_id), bytes.clone());
-        self.building.after.changed.push(run.clone());
+        self.building.after.changed.push((run.clone(), come));
         let batch = EventBatch { first: first.event_id, next: last + 1, bytes, seq: self.next_seq };
         let (applied_seq, bytes_max) = (self.applied_seq, self.context.config.cache_history_bytes_max);
         self.cache.update(run, |entry| entry.remember(batch, applied_seq, bytes_max));
@@ -213,7 +215,7 @@ impl Leader {
         gone.last_seq = self.next_seq;
         self.cache.insert(run.clone(), gone);
         self.cache.note_closed(run);
-        self.building.after.changed.push(run.clone());
+        self.building.after.changed.push((run.clone(), Awaited::End));
         // Who waits for an update asks again, and learns that it is gone.
         self.updates.remove(run);
         Ok(())

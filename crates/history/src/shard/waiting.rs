@@ -1,16 +1,18 @@
 //! Tasks and errands that wait in the rows only: this leader never had them, had no room for them, or a
 //! partition lost them.
 
+mod search;
+
 use base::Planted;
 use execution::workflow::Task;
 use execution::{batch, schedule};
 use tokio::time::Instant;
 
+pub(super) use self::search::{Aim, Search};
 use super::errands::{Errand, Origin};
 use super::leader::{Fault, Leader, Stop};
 use crate::run::{Kind, RunKey};
 use crate::table::pending;
-use crate::table::scan::CellScan;
 
 /// Runs that one slice of the scan reads.
 const LOADS_PER_SLICE: usize = 16;
@@ -42,34 +44,40 @@ impl Found {
 }
 
 impl Leader {
-    /// Reads all PENDING rows again, once those of every task that was committed are there.
-    pub(super) fn find_pending(&mut self) {
-        self.scan_after = Some(self.unapplied.back().map_or(0, |(_, index)| *index));
+    /// Has PENDING rows read if there is a reason, once those of every task that was committed are there.
+    pub(super) fn plan_search(&mut self) {
+        let config = &self.context.config;
+        let aim = if self.dispatch.take_lost() {
+            Some(Aim::All)
+        } else if !self.search.is_idle() {
+            // It may have passed what does not fit now.
+            None
+        } else if self.search.has_left_some() && Instant::now() >= self.patient_until {
+            Some(Aim::Left)
+        } else {
+            let of_tasks = self.dispatch.take_overflow(config.dispatch_tasks_max);
+            if self.errands.take_overflow(config.errands_max) { Some(Aim::All) } else { of_tasks }
+        };
+        if let Some(aim) = aim {
+            self.search.want(aim, self.unapplied.back().map_or(0, |(_, index)| *index));
+        }
     }
 
     /// Offers the tasks of runs whose PENDING rows were read. Says whether there are more rows.
     pub(super) fn scan_pending(&mut self) -> Result<bool, Stop> {
-        let is_applied = |index: &u64| self.unapplied.front().is_none_or(|(_, unapplied)| index < unapplied);
-        if self.scan_after.take_if(|index| is_applied(index)).is_some() {
-            self.pending_scan = Some(CellScan::new(self.context.cells));
+        let is_applied = |index| self.unapplied.front().is_none_or(|(_, unapplied)| index < *unapplied);
+        if self.search.awaited().is_some_and(is_applied) {
+            self.search.begin();
         }
-        if self.left_some && self.pending_scan.is_none() && Instant::now() >= self.patient_until {
-            self.left_some = false;
-            self.pending_scan = Some(CellScan::new(self.context.cells));
-        }
-        let Some(scan) = &mut self.pending_scan else { return Ok(false) };
-        let rows = scan.slice(&*self.context.kv, |cell| {
-            let prefix = pending::prefix(cell);
-            let end = crate::table::key::after_prefix(&prefix);
-            (prefix, end)
-        })?;
+        let Some(rows) = self.search.slice(&*self.context.kv)? else { return Ok(false) };
         let mut loaded = 0;
         for (key, value) in rows {
+            if !self.dispatch.is_refilling() && self.search.end_refill_at(&key) {
+                return Ok(false);
+            }
             if loaded == LOADS_PER_SLICE {
                 // Some runs are large, and other tasks of the node have to get their turn.
-                if let Some(scan) = &mut self.pending_scan {
-                    scan.return_to(key);
-                }
+                self.search.return_to(key);
                 return Ok(true);
             }
             let run = pending::decode(&key).ok_or(Stop::Corrupt("a key of the PENDING table"))?;
@@ -81,8 +89,11 @@ impl Leader {
             }
             loaded += usize::from(!was_cached && self.cache.contains(&run));
         }
-        self.pending_scan.take_if(|scan| scan.is_done());
-        Ok(self.pending_scan.is_some())
+        let has_more = self.search.advance();
+        if self.search.is_idle() {
+            self.dispatch.found_all();
+        }
+        Ok(has_more)
     }
 
     /// What an execution with a PENDING row waits for.
@@ -112,9 +123,9 @@ impl Leader {
             if matches!(task, Task::Workflow(_)) && Instant::now() < self.patient_until {
                 // The last leader may have handed it out. Who has it answers us, see `held_task`;
                 // a second copy would only disturb.
-                self.left_some = true;
+                self.search.leave(run.workflow.cell);
             } else {
-                self.push_task(run, &task, Origin::Found);
+                self.dispatch.push_found(run, &task, self.context.config.dispatch_tasks_max);
             }
         }
         // An errand would not wait.

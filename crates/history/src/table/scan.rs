@@ -91,7 +91,7 @@ fn next_used(kv: &dyn Kv, start: u16, end: u16) -> Result<u16, KvError> {
     Ok(next.first().map_or(end, |(key, _)| cell_of(key)))
 }
 
-fn cell_of(key: &Bytes) -> u16 {
+pub(crate) fn cell_of(key: &Bytes) -> u16 {
     u16::from_be_bytes(*key.first_chunk().expect("keys begin with their cell"))
 }
 

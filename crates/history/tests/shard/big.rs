@@ -17,6 +17,7 @@ const GROWTH_BYTES_MAX: usize = 64;
 const STATE_TABLE: u8 = 2;
 const HISTORY_TABLE: u8 = 3;
 const TIMER_TABLE: u8 = 4;
+const PENDING_TABLE: u8 = 5;
 
 #[derive(Default)]
 pub(crate) struct Counts {
@@ -25,6 +26,7 @@ pub(crate) struct Counts {
     pub(crate) state_reads: AtomicUsize,
     event_reads: AtomicUsize,
     pub(crate) timer_reads: AtomicUsize,
+    pub(crate) pending_reads: AtomicUsize,
 }
 
 /// Counts what goes through.
@@ -41,6 +43,7 @@ impl CountingKv {
             Some(&STATE_TABLE) => self.counts.state_reads.fetch_add(1, Ordering::Relaxed),
             Some(&HISTORY_TABLE) => self.counts.event_reads.fetch_add(1, Ordering::Relaxed),
             Some(&TIMER_TABLE) => self.counts.timer_reads.fetch_add(1, Ordering::Relaxed),
+            Some(&PENDING_TABLE) => self.counts.pending_reads.fetch_add(1, Ordering::Relaxed),
             _ => 0,
         };
     }

@@ -8,6 +8,7 @@ mod matching;
 mod world;
 
 mod archival;
+mod backlog;
 mod batches;
 mod big;
 mod bound;

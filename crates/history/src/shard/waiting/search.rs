@@ -1,0 +1,121 @@
+//! Which PENDING rows are read next, and why.
+//!
+//! A backlog that is too long for the memory is read in pieces, each going on where the last one has ended, round and
+//! round. So a row is read about once however long the backlog is, and none waits for ever behind newer ones.
+
+use base::{Cell, CellRange};
+use bytes::Bytes;
+use storage::{Kv, KvError, Pairs};
+
+use crate::table::scan::{CellScan, cell_of};
+use crate::table::{key, pending};
+
+/// Why rows are read.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(in crate::shard) enum Aim {
+    /// Those cells again in which tasks were left to the workers that might have had them.
+    Left,
+    /// Until queues that were cut have enough again; all rows at most.
+    Refill,
+    /// All rows.
+    All,
+}
+
+struct Pass {
+    aim: Aim,
+    scan: CellScan,
+    /// The cells before the place where it began.
+    rest: Option<CellScan>,
+}
+
+pub(in crate::shard) struct Search {
+    cells: CellRange,
+    pass: Option<Pass>,
+    /// Begins once the log is applied up to this index.
+    wanted: Option<(Aim, u64)>,
+    /// Where the last refill has ended.
+    cursor: Option<Bytes>,
+    /// The last cell in which a task was left.
+    left: Option<Cell>,
+}
+
+impl Search {
+    pub(in crate::shard) fn new(cells: CellRange) -> Self {
+        Self { cells, pass: None, wanted: None, cursor: None, left: None }
+    }
+
+    pub(in crate::shard) fn want(&mut self, aim: Aim, index: u64) {
+        // It takes the place of what is wanted or under way, and has to do that too.
+        self.wanted = Some((if self.is_idle() { aim } else { Aim::All }, index));
+    }
+
+    pub(in crate::shard) fn is_idle(&self) -> bool {
+        self.pass.is_none() && self.wanted.is_none()
+    }
+
+    /// The index of the log that the next pass waits for.
+    pub(in crate::shard) fn awaited(&self) -> Option<u64> {
+        self.wanted.map(|(_, index)| index)
+    }
+
+    pub(in crate::shard) fn has_left_some(&self) -> bool {
+        self.left.is_some()
+    }
+
+    pub(super) fn leave(&mut self, cell: Cell) {
+        self.left = self.left.max(Some(cell));
+    }
+
+    /// Begins what is wanted.
+    pub(super) fn begin(&mut self) {
+        let Some((aim, _)) = self.wanted.take() else { return };
+        let up_to = |last: u16| CellScan::new(CellRange { start: self.cells.start, end: last + 1 });
+        let mut pass = Pass { aim, scan: CellScan::new(self.cells), rest: None };
+        match (aim, self.left, &self.cursor) {
+            (Aim::Left, Some(last), _) => pass.scan = up_to(last.index()),
+            (Aim::Refill, _, Some(cursor)) => {
+                pass.scan.return_to(cursor.clone());
+                pass.rest = Some(up_to(cell_of(cursor)));
+            }
+            _ => {}
+        }
+        if aim != Aim::Refill {
+            self.left = None;
+        }
+        self.pass = Some(pass);
+    }
+
+    /// The next rows; `None` without a pass.
+    pub(super) fn slice(&mut self, kv: &dyn Kv) -> Result<Option<Pairs>, KvError> {
+        let range = |cell| {
+            let prefix = pending::prefix(cell);
+            let end = key::after_prefix(&prefix);
+            (prefix, end)
+        };
+        self.pass.as_mut().map(|pass| pass.scan.slice(kv, range)).transpose()
+    }
+
+    /// The next slice begins with this row of the last one.
+    pub(super) fn return_to(&mut self, key: Bytes) {
+        if let Some(pass) = &mut self.pass {
+            pass.scan.return_to(key);
+        }
+    }
+
+    /// Ends the pass if it is a refill, and says whether it was. The next one begins with this row.
+    pub(super) fn end_refill_at(&mut self, key: &Bytes) -> bool {
+        let is_refill = self.pass.take_if(|pass| pass.aim == Aim::Refill).is_some();
+        if is_refill {
+            self.cursor = Some(key.clone());
+        }
+        is_refill
+    }
+
+    /// All of a slice was used. Says whether the pass has more.
+    pub(super) fn advance(&mut self) -> bool {
+        if let Some(Pass { aim, rest: Some(scan), .. }) = self.pass.take_if(|pass| pass.scan.is_done()) {
+            self.pass = Some(Pass { aim, scan, rest: None });
+        }
+        self.pass.is_some()
+    }
+}
