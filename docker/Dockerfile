@@ -2,8 +2,6 @@
 FROM scratch
 COPY root/ /
 COPY --chown=65532:65532 data/ /var/lib/perpetuo/
-# Memory is given back in whole huge pages: less CPU under load. 0 does without them, for nodes that are short of memory.
-ENV MIMALLOC_ALLOW_THP=2
 USER 65532:65532
 VOLUME /var/lib/perpetuo
 # Clients, nodes, operators.

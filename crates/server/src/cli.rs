@@ -272,12 +272,21 @@ enum Shard {
     Of(operators::OfArgs),
 }
 
+fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    // A task that is woken takes its turn instead of running next. So calls that come together go through each stage
+    // together, while its code is in the processor's cache.
+    #[cfg(tokio_unstable)]
+    builder.disable_lifo_slot();
+    builder.enable_all().build()
+}
+
 pub(crate) fn main() -> ExitCode {
     let cli = Cli::parse();
     if !matches!(cli.command, Command::Server(Server::Run(_))) {
         telemetry::init(&cli.telemetry);
     }
-    let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
+    let runtime = match runtime() {
         Ok(runtime) => runtime,
         Err(error) => {
             output::error(&format!("cannot start the runtime: {error}"));

@@ -37,7 +37,7 @@ use clap::Parser;
 
 /// The server's own.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 #[derive(Parser, Clone, Debug)]
 #[command(name = "sim", about = "Simulates small clusters under faults, each from one seed")]

@@ -92,7 +92,7 @@ pub struct WalConfig {
 
 impl Default for WalConfig {
     fn default() -> Self {
-        Self { segment_bytes: 64 << 20, batch_bytes_max: 4 << 20, tail_bytes_max: 32 << 20, sync: true }
+        Self { segment_bytes: 64 << 20, batch_bytes_max: 4 << 20, tail_bytes_max: 8 << 20, sync: true }
     }
 }
 

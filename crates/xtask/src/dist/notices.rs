@@ -81,6 +81,8 @@ fn texts(packages: &[Value]) -> Result<String> {
         let manifest = id(&package["manifest_path"]);
         let folder = Path::new(&manifest).parent().context("a manifest is in a folder")?;
         let mut files: Vec<_> = fs::read_dir(folder)?.filter_map(|entry| Some(entry.ok()?.path())).collect();
+        // The library that this crate brings along has a licence of its own.
+        files.extend((package["name"] == "tikv-jemalloc-sys").then(|| folder.join("jemalloc/COPYING")));
         files.sort();
         let is_notice = |path: &std::path::PathBuf| {
             let name = path.file_name().map(|name| name.to_string_lossy().to_uppercase()).unwrap_or_default();
