@@ -1,23 +1,19 @@
 """How much of a node's throughput one workflow and one shard can have, in runs that take turns.
 
-    cargo build --release --package server
-    python3 e2e/python/hot_spots.py target/release/perpetuo [PAIRS]
+    python3 e2e/python/hot_spots.py BINARY [PAIRS]
 
 Each run has a new server on this disk, and one load. Signals go to one workflow or to several in turns; workflows with an activity to a
 node with one shard, or with as many as it has by default.
 """
 
-import json
-import subprocess
 import sys
-import tempfile
 from functools import partial
 from statistics import median
 
-from servers import DevServer
+from loads import WINDOW, on_new_node
 from turns import take_turns
 
-LOAD = ["-c", "96", "--warmup", "2s", "--duration", "6s", "--verify-max", "0", "--json"]
+LOAD = ["-c", "96", "--verify-max", "0", *WINDOW]
 SIGNALS = ["--scenario", "signals", "--signalled-at-once"]
 # What is hot: the load and the shards of the node, first hot and then spread.
 SPOTS = {
@@ -28,10 +24,7 @@ SPOTS = {
 
 def run(binary: str, load: list[str], shards: int) -> float:
     """Operations per second."""
-    options = ("--headless", "--shards", str(shards))
-    with tempfile.TemporaryDirectory(prefix="perpetuo-hot-") as data, DevServer(binary, data=data, options=options) as server:
-        command = [binary, "bench", "--address", server.address, *LOAD, *load]
-        return json.loads(subprocess.run(command, stdout=subprocess.PIPE, text=True, check=True).stdout)["per_second"]
+    return on_new_node(binary, [*LOAD, *load], options=("--shards", str(shards)))["per_second"]
 
 
 def main() -> None:

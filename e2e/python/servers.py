@@ -60,6 +60,14 @@ class DevServer:
     def address(self) -> str:
         return f"127.0.0.1:{self.port}"
 
+    @property
+    def addresses(self) -> list[str]:
+        return [self.address]
+
+    @property
+    def pids(self) -> list[int]:
+        return [self.process.pid]
+
     def command(self) -> list[str]:
         argv = [self.binary, "server", "start-dev", "--port", str(self.port), *self.options]
         if "--log-level" not in argv:
@@ -120,6 +128,11 @@ class Cluster:
     @property
     def addresses(self) -> list[str]:
         return [node["grpc_address"] for node in self.description["nodes"]]
+
+    @property
+    def pids(self) -> list[int]:
+        """Of the nodes as the cluster has started them."""
+        return [node["pid"] for node in self.description["nodes"]]
 
     def leader_of(self, workflow_id: str, namespace: str = "default") -> int:
         """The node id of the leader of the workflow's shard."""

@@ -27,11 +27,14 @@ def take_turns(pairs: int, one: Callable[[], Result], other: Callable[[], Result
 
 
 def compare(pairs: int, title: str, ours: Callable[[], dict], name: str, other: Callable[[], dict]) -> None:
+    tell(take_turns(pairs, ours, other), title, name, FIGURES)
+
+
+def tell(runs: list[tuple[dict, dict]], title: str, name: str, figures: dict[str, Callable[[dict], float]]) -> None:
     """Prints the medians of what both report, and of the ratios."""
-    runs = take_turns(pairs, ours, other)
-    for figure_name, figure in FIGURES.items():
+    for figure_name, figure in figures.items():
         columns = [[figure(report) for report in column] for column in zip(*runs)]
         ratios = sorted(mine / theirs for mine, theirs in zip(*columns))
         mine, theirs = (median(column) for column in columns)
         spread = f"{median(ratios):.2f} ({ratios[0]:.2f} to {ratios[-1]:.2f})"
-        print(f"{title}  {figure_name:20} {mine:9.2f}  {name} {theirs:9.2f}  ratio {spread}", flush=True)
+        print(f"{title}  {figure_name:20} {mine:9.3f}  {name} {theirs:9.3f}  ratio {spread}", flush=True)

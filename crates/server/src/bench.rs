@@ -38,7 +38,7 @@ pub(crate) use options::Options;
 use process::Usage;
 use remote::Remote;
 use report::Report;
-use scenario::{Plan, Scenario};
+use scenario::{Call, Plan, Scenario};
 use signals::Targets;
 use worker::Worker;
 
@@ -63,6 +63,9 @@ struct Args {
     /// Namespace to work in; it must exist.
     #[arg(long, short, default_value = "default")]
     namespace: String,
+    /// What the ids of workflows and the name of their queue begin with [default: one that is new].
+    #[arg(long, required_if_eq_any = [("scenario", "drain"), ("scenario", "histories")])]
+    name: Option<String>,
     /// Operations in flight (`one-at-a-time`: always 1).
     #[arg(long, short, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     concurrency: u32,
@@ -82,8 +85,8 @@ struct Args {
     /// Workflows that take turns to be signalled.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=10_000))]
     signalled_at_once: u64,
-    /// How many workflows `visibility` makes before it looks for some of them.
-    #[arg(long, default_value_t = 100_000)]
+    /// How many workflows `visibility` makes before it looks for some of them, or `histories` chooses from.
+    #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u64).range(1..))]
     workflows: u64,
     /// Bytes that each workflow is started with, beside its number.
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u32).range(0..=1_000_000))]
@@ -142,7 +145,7 @@ pub(crate) async fn run(Options(args): Options) -> anyhow::Result<()> {
     // A wrong process id must show before any load is put on anything.
     Usage::of(&args.server_pid)?;
     soak::check(&args)?;
-    let prefix = format!("bench-{}", &SystemEntropy.uuid()[..8]);
+    let prefix = args.name.clone().unwrap_or_else(|| format!("bench-{}", &SystemEntropy.uuid()[..8]));
     let plan = args.plan();
     let remote = Arc::new(Remote::new(&args, &prefix)?);
     remote.reach(args.timeout).await.context("the server does not answer")?;
@@ -209,7 +212,9 @@ impl Args {
             Scenario::Activities | Scenario::OneAtATime | Scenario::Soak => Plan::Activities { count: self.activities },
             Scenario::Timers => Plan::Timer { duration: self.timer },
             Scenario::Signals => Plan::Signals,
-            Scenario::Calls => Plan::Calls,
+            Scenario::Calls => Plan::Calls(Call::Greet),
+            Scenario::Drain => Plan::Calls(Call::Drain),
+            Scenario::Histories => Plan::Calls(Call::History(self.workflows)),
             Scenario::Start | Scenario::Visibility | Scenario::LongHistory => Plan::Nothing,
         }
     }

@@ -3,6 +3,7 @@
 //! `verify` is the gate and never writes to the tree; `fix` writes. A missing tool is
 //! installed or reported, never skipped in silence.
 
+mod bench;
 mod chaos;
 mod differential;
 mod dist;
@@ -84,6 +85,17 @@ enum Task {
         /// Plays only scenarios whose names begin like this, e.g. `start/cron`.
         only: Option<String>,
     },
+    /// Measures what `docs/benchmarks.md` compares. All of it takes more than an hour on two cores, which must be idle.
+    Bench {
+        /// Only these.
+        parts: Vec<bench::Part>,
+        /// How often both sides of each comparison run.
+        #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
+        pairs: u32,
+        /// Measures this binary instead of building one.
+        #[arg(long, value_name = "FILE")]
+        binary: Option<std::path::PathBuf>,
+    },
     /// Writes down new fields of `proto/`, which never change from then on.
     Formats,
     /// Upgrades a cluster of the version before, node by node, under load. Takes minutes.
@@ -118,6 +130,7 @@ fn main() -> anyhow::Result<()> {
         Task::Chaos { rest } => chaos::chaos(&rest),
         Task::Fuzz { target, minutes } => fuzz::fuzz(target, minutes),
         Task::Differential { record, against, only } => differential::differential(record, against, only),
+        Task::Bench { parts, pairs, binary } => bench::bench(&parts, pairs, binary),
         Task::Formats => formats::record(),
         Task::Mixed { debug } => mixed::mixed(debug),
         Task::Dist { image, binary, pgo } => {

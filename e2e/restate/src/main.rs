@@ -1,46 +1,113 @@
-//! The same load as `perpetuo bench --scenario activities`, for Restate: workflows with one step, so many in flight,
-//! and what each costs the server's process. Worker and load are one small program here, too.
+//! The same load as `perpetuo bench --scenario activities`, for Restate: workflows with some steps, so many in flight,
+//! and what each costs the server's processes. Worker and load are one small program here, too.
 //!
-//!     restate-load INGRESS ADMIN SERVER_PID IN_FLIGHT SECONDS
+//!     restate-load INGRESS,... ADMIN SERVER_PID,... IN_FLIGHT STEPS SECONDS [RATE]
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use http_body_util::{BodyExt, Full};
 use hyper::body::Bytes;
+use hyper::server::conn::http2;
 use hyper::{Method, Request};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::TokioExecutor;
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use restate_sdk::hyper::HyperEndpoint;
 use restate_sdk::prelude::*;
+use tokio::net::TcpListener;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep_until};
 
 type Http = Client<HttpConnector, Full<Bytes>>;
 
 const WARM_UP: Duration = Duration::from_secs(2);
 /// Of the kernel's clock for processes.
 const TICK_MILLIS: f64 = 10.0;
+/// Workflows that are run first: enough to come upon every partition, which may still be starting.
+const FIRST: u64 = 200;
 
-struct Wf;
+struct Wf {
+    steps: u64,
+}
 
 #[restate_sdk::workflow]
 impl Wf {
     #[handler]
-    async fn run(&self, ctx: WorkflowContext<'_>, number: i64) -> Result<i64, HandlerError> {
-        let step = async move || Ok::<_, HandlerError>(number * 3 + 1);
-        Ok(ctx.run(step).await?)
+    async fn run(&self, ctx: WorkflowContext<'_>, number: u64) -> Result<u64, HandlerError> {
+        let mut sum = 0;
+        for nth in 0..self.steps {
+            sum += ctx.run(async move || Ok::<_, HandlerError>(step(number + nth))).await?;
+        }
+        Ok(sum)
     }
 }
 
-async fn post(http: &Http, uri: String, body: String) -> Result<Bytes, Box<dyn std::error::Error + Send + Sync>> {
-    let request = Request::builder().method(Method::POST).uri(&uri).header("content-type", "application/json");
-    let answer = http.request(request.body(Full::from(body))?).await?;
-    let status = answer.status();
-    let body = answer.into_body().collect().await?.to_bytes();
-    if !status.is_success() {
-        return Err(format!("{uri}: {status}: {}", body.escape_ascii()).into());
+fn step(input: u64) -> u64 {
+    input * 3 + 1
+}
+
+/// Not the SDK's own server, which takes 200 streams on a connection and holds small writes back.
+async fn work(listener: TcpListener, steps: u64) {
+    let endpoint = HyperEndpoint::new(Endpoint::builder().bind(Wf { steps }).build());
+    let mut builder = http2::Builder::new(TokioExecutor::new());
+    builder.max_concurrent_streams(10_000);
+    while let Ok((stream, _)) = listener.accept().await {
+        stream.set_nodelay(true).expect("it is connected");
+        let connection = builder.serve_connection(TokioIo::new(stream), endpoint.clone());
+        tokio::spawn(async { connection.await.inspect_err(|error| eprintln!("a connection broke: {error:?}")) });
     }
-    Ok(body)
+}
+
+struct Load {
+    http: Http,
+    ingresses: Vec<String>,
+    steps: u64,
+    rate: Option<f64>,
+    issued: AtomicU64,
+    done: AtomicU64,
+}
+
+impl Load {
+    async fn post(&self, uri: String, body: String) -> Result<Bytes, Box<dyn std::error::Error + Send + Sync>> {
+        let request = Request::builder().method(Method::POST).uri(&uri).header("content-type", "application/json");
+        let answer = self.http.request(request.body(Full::from(body))?).await?;
+        let status = answer.status();
+        let body = answer.into_body().collect().await?.to_bytes();
+        if !status.is_success() {
+            return Err(format!("{uri}: {status}: {}", body.escape_ascii()).into());
+        }
+        Ok(body)
+    }
+
+    async fn workflow(self: Arc<Self>, number: u64) {
+        let ingress = &self.ingresses[number as usize % self.ingresses.len()];
+        let uri = format!("{ingress}/Wf/{}-{number}/run", std::process::id());
+        let answer = self.post(uri, number.to_string()).await.expect("a workflow is done");
+        assert_eq!(answer, (number..number + self.steps).map(step).sum::<u64>().to_string());
+        self.done.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// One workflow after the other. At a rate, latency counts from when each was to begin.
+    async fn lane(self: Arc<Self>, begun: Instant, end: Instant) -> Vec<Duration> {
+        let mut latencies = Vec::new();
+        loop {
+            let number = self.issued.fetch_add(1, Ordering::Relaxed);
+            let due = self.rate.map(|rate| begun + Duration::from_secs_f64(number as f64 / rate));
+            let asked = due.unwrap_or_else(Instant::now);
+            if asked >= end {
+                return latencies;
+            }
+            if let Some(due) = due {
+                sleep_until(due).await;
+            }
+            Arc::clone(&self).workflow(FIRST + number).await;
+            if asked >= begun + WARM_UP {
+                latencies.push(asked.elapsed());
+            }
+        }
+    }
 }
 
 /// User and system time of a process, in milliseconds.
@@ -54,53 +121,46 @@ fn cpu(pid: &str) -> f64 {
 #[tokio::main]
 async fn main() {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let [ingress, admin, pid, in_flight, seconds] = &arguments[..] else {
-        panic!("restate-load INGRESS ADMIN SERVER_PID IN_FLIGHT SECONDS");
+    let [ingresses, admin, pids, in_flight, steps, seconds, rate @ ..] = &arguments[..] else {
+        panic!("restate-load INGRESS,... ADMIN SERVER_PID,... IN_FLIGHT STEPS SECONDS [RATE]");
     };
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-    let worker = listener.local_addr().expect("it is bound");
-    tokio::spawn(HttpServer::new(Endpoint::builder().bind(Wf).build()).serve(listener));
-    let http: Http = Client::builder(TokioExecutor::new()).build_http();
-    let deployment = serde_json::json!({ "uri": format!("http://{worker}") }).to_string();
-    post(&http, format!("{admin}/deployments"), deployment).await.expect("the worker is registered");
-
-    let (done, latencies) = (Arc::new(AtomicU64::new(0)), Arc::new(std::sync::Mutex::new(Vec::new())));
-    let (begun, length) = (Instant::now(), Duration::from_secs_f64(seconds.parse().expect("SECONDS")));
-    let loops = (0..in_flight.parse::<u64>().expect("IN_FLIGHT")).map(|lane| {
-        let (http, ingress, done, latencies) =
-            (http.clone(), ingress.clone(), Arc::clone(&done), Arc::clone(&latencies));
-        let (pid, start) = (std::process::id(), begun);
-        tokio::spawn(async move {
-            for number in 0_i64.. {
-                if start.elapsed() > WARM_UP + length {
-                    return;
-                }
-                let asked = Instant::now();
-                let uri = format!("{ingress}/Wf/{pid}-{lane}-{number}/run");
-                let answer = post(&http, uri, number.to_string()).await.expect("a workflow is done");
-                assert_eq!(answer, (number * 3 + 1).to_string());
-                done.fetch_add(1, Ordering::Relaxed);
-                if start.elapsed() > WARM_UP {
-                    latencies.lock().expect("no panic while held").push(asked.elapsed());
-                }
-            }
-        })
+    let mut connector = HttpConnector::new();
+    connector.set_nodelay(true);
+    let load = Arc::new(Load {
+        http: Client::builder(TokioExecutor::new()).build(connector),
+        ingresses: ingresses.split(',').map(str::to_owned).collect(),
+        steps: steps.parse().expect("STEPS"),
+        rate: rate.first().map(|rate| rate.parse().expect("RATE")),
+        issued: AtomicU64::new(0),
+        done: AtomicU64::new(0),
     });
-    let loops: Vec<_> = loops.collect();
-    tokio::time::sleep(WARM_UP).await;
-    let before = (done.load(Ordering::Relaxed), cpu(pid), Instant::now());
-    tokio::time::sleep(length).await;
-    let (completed, used) = (done.load(Ordering::Relaxed) - before.0, cpu(pid) - before.1);
-    let per_second = completed as f64 / before.2.elapsed().as_secs_f64();
-    for lane in loops {
-        lane.await.expect("no workflow fails");
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+    let deployment = serde_json::json!({ "uri": format!("http://{}", listener.local_addr().expect("it is bound")) });
+    tokio::spawn(work(listener, load.steps));
+    load.post(format!("{admin}/deployments"), deployment.to_string()).await.expect("the worker is registered");
+    for (nth, ingress) in load.ingresses.iter().enumerate() {
+        // Other nodes hear of the worker a little later.
+        while load.post(format!("{ingress}/Wf/hello-{nth}/run"), "0".to_owned()).await.is_err() {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
     }
-    let mut latencies = std::mem::take(&mut *latencies.lock().expect("no panic while held"));
+    (0..FIRST).map(|number| Arc::clone(&load).workflow(number)).collect::<JoinSet<_>>().join_all().await;
+
+    let begun = Instant::now();
+    let end = begun + WARM_UP + Duration::from_secs_f64(seconds.parse().expect("SECONDS"));
+    let lanes = 0..in_flight.parse::<u64>().expect("IN_FLIGHT");
+    let lanes: JoinSet<_> = lanes.map(|_| Arc::clone(&load).lane(begun, end)).collect();
+    let look = || (load.done.load(Ordering::Relaxed) as f64, pids.split(',').map(cpu).sum::<f64>(), Instant::now());
+    sleep_until(begun + WARM_UP).await;
+    let before = look();
+    sleep_until(end).await;
+    let after = look();
+    let mut latencies = lanes.join_all().await.concat();
     latencies.sort();
     let at = |share: f64| latencies[(latencies.len() as f64 * share) as usize].as_secs_f64() * 1e3;
     let report = serde_json::json!({
-        "per_second": per_second,
-        "server_cpu_ms_each": used / completed as f64,
+        "per_second": (after.0 - before.0) / (after.2 - before.2).as_secs_f64(),
+        "server_cpu_ms_each": (after.1 - before.1) / (after.0 - before.0),
         "latency_ms": { "p50": at(0.5), "p99": at(0.99) },
     });
     println!("{report}");

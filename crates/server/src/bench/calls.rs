@@ -3,14 +3,16 @@
 use base::{Entropy as _, SystemEntropy};
 use temporalio_protos::temporal::api::common::v1::WorkflowType;
 use temporalio_protos::temporal::api::workflowservice::v1::{
-    SignalWorkflowExecutionRequest, SignalWorkflowExecutionResponse, StartWorkflowExecutionRequest,
-    StartWorkflowExecutionResponse, TerminateWorkflowExecutionRequest, TerminateWorkflowExecutionResponse,
+    PollWorkflowTaskQueueRequest, PollWorkflowTaskQueueResponse, RespondWorkflowTaskCompletedRequest,
+    RespondWorkflowTaskCompletedResponse, SignalWorkflowExecutionRequest, SignalWorkflowExecutionResponse,
+    StartWorkflowExecutionRequest, StartWorkflowExecutionResponse, TerminateWorkflowExecutionRequest,
+    TerminateWorkflowExecutionResponse,
 };
 use tokio::time::Instant;
 use tonic::{Code, Status};
 
 use super::remote::Remote;
-use super::scenario::{normal_queue, payloads};
+use super::scenario::{complete, normal_queue, payloads};
 
 impl Remote {
     /// Starts it as `request` says, which names neither the workflow nor its queue.
@@ -45,6 +47,40 @@ impl Remote {
             ..Default::default()
         };
         let _: SignalWorkflowExecutionResponse = self.persist("SignalWorkflowExecution", request, deadline).await?;
+        Ok(())
+    }
+
+    /// Completes the one whose task is next in the queue.
+    pub(super) async fn complete_next(&self, deadline: Instant) -> Result<(), Status> {
+        let request = PollWorkflowTaskQueueRequest {
+            namespace: self.namespace.clone(),
+            task_queue: Some(normal_queue(&self.queue())),
+            identity: self.identity(),
+            ..Default::default()
+        };
+        let task: PollWorkflowTaskQueueResponse = self.persist("PollWorkflowTaskQueue", request, deadline).await?;
+        if task.task_token.is_empty() {
+            return Err(Status::not_found(format!("no task came from {}", self.queue())));
+        }
+        let request = RespondWorkflowTaskCompletedRequest {
+            task_token: task.task_token,
+            commands: vec![complete(0)],
+            identity: self.identity(),
+            namespace: self.namespace.clone(),
+            ..Default::default()
+        };
+        let _: RespondWorkflowTaskCompletedResponse =
+            self.persist("RespondWorkflowTaskCompleted", request, deadline).await?;
+        Ok(())
+    }
+
+    /// Reads the history of one with a number below `workflows`.
+    pub(super) async fn read_any(&self, workflows: u64, deadline: Instant) -> Result<(), Status> {
+        let execution = self.execution(SystemEntropy.next_u64() % workflows);
+        let events = self.history(&execution, Vec::new(), deadline).await?;
+        if events.is_empty() || (1..).zip(&events).any(|(id, event)| event.event_id != id) {
+            return Err(Status::data_loss(format!("the history of {} has a gap", execution.workflow_id)));
+        }
         Ok(())
     }
 

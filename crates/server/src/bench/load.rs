@@ -18,7 +18,7 @@ use tonic::Status;
 
 use super::meter::{Meter, Ticket};
 use super::remote::Remote;
-use super::scenario::{Plan, number, payloads};
+use super::scenario::{Call, Plan, number, payloads};
 use super::signals::Targets;
 use super::verify::Verdict;
 
@@ -86,7 +86,9 @@ impl Load {
         let done = match self.plan {
             Plan::Signals => self.signal(ticket.number, deadline).await,
             Plan::Nothing => self.start(ticket.number, deadline).await,
-            Plan::Calls => self.remote.greet(deadline).await,
+            Plan::Calls(Call::Greet) => self.remote.greet(deadline).await,
+            Plan::Calls(Call::Drain) => self.remote.complete_next(deadline).await,
+            Plan::Calls(Call::History(workflows)) => self.remote.read_any(workflows, deadline).await,
             Plan::Activities { .. } | Plan::Timer { .. } => self.round_trip(ticket.number, deadline).await,
         };
         match done {
@@ -99,7 +101,7 @@ impl Load {
     pub(super) fn issued(&self) -> u64 {
         match self.plan {
             Plan::Signals => self.targets.count(),
-            Plan::Calls => 0,
+            Plan::Calls(_) => 0,
             _ => self.meter.issued(),
         }
     }

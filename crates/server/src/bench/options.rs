@@ -5,11 +5,13 @@ use clap::parser::ValueSource;
 use clap::{ArgMatches, Command, Error, FromArgMatches};
 
 use super::Args;
-use super::scenario::Scenario::{self, Activities, Calls, OneAtATime, Signals, Soak, Start, Timers, Visibility};
+use super::scenario::Scenario::{
+    self, Activities, Calls, Drain, Histories, OneAtATime, Signals, Soak, Start, Timers, Visibility,
+};
 
 /// Those that put a load on the server for some time.
-const LOADS: &[Scenario] = &[Activities, Calls, OneAtATime, Signals, Soak, Start, Timers];
-const TIMED: &[Scenario] = &[Activities, Calls, OneAtATime, Signals, Soak, Start, Timers, Visibility];
+const LOADS: &[Scenario] = &[Activities, Calls, Drain, Histories, OneAtATime, Signals, Soak, Start, Timers];
+const TIMED: &[Scenario] = &[Activities, Calls, Drain, Histories, OneAtATime, Signals, Soak, Start, Timers, Visibility];
 const STARTERS: &[Scenario] = &[Activities, OneAtATime, Signals, Soak, Start, Timers];
 const WORKERS: &[Scenario] = &[Activities, OneAtATime, Signals, Soak, Timers];
 
@@ -21,7 +23,7 @@ const HEEDED: [(&str, &[Scenario]); 17] = [
     ("timer", &[Timers]),
     ("signals_per_workflow", &[Signals]),
     ("signalled_at_once", &[Signals]),
-    ("workflows", &[Visibility]),
+    ("workflows", &[Histories, Visibility]),
     ("input_bytes", STARTERS),
     ("warmup", LOADS),
     ("duration", TIMED),
@@ -86,6 +88,7 @@ mod tests {
         let refused = parse("bench --scenario long-history --rate 50").unwrap_err().to_string();
         assert!(refused.contains("--rate has no effect on the scenario long-history"), "{refused}");
         assert!(parse("bench --scenario start --chart a.svg").is_err());
+        assert!(parse("bench --scenario drain").is_err() && parse("bench --scenario drain --name a").is_ok());
     }
 
     #[test]

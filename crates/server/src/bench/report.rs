@@ -71,6 +71,8 @@ impl Report {
         let what = match args.scenario {
             Scenario::Signals => "signals",
             Scenario::Calls => "calls",
+            Scenario::Drain => "tasks",
+            Scenario::Histories => "histories",
             Scenario::Start | Scenario::Visibility | Scenario::LongHistory => "starts",
             Scenario::Activities | Scenario::Timers | Scenario::OneAtATime | Scenario::Soak => "workflows",
         };

@@ -35,6 +35,10 @@ pub(super) enum Scenario {
     Signals,
     /// Starting workflows that no worker takes up.
     Start,
+    /// Takes the tasks that `start --leave-open` has left under the same `--name`, and completes their workflows.
+    Drain,
+    /// Reads the histories of the first `--workflows` that an earlier load with the same `--name` has started, by chance.
+    Histories,
     /// `GetSystemInfo`, which reads and writes nothing: what any call costs.
     Calls,
     /// Lists and counts among many workflows.
@@ -65,8 +69,16 @@ pub(super) enum Plan {
     },
     Signals,
     Nothing,
-    /// There are no workflows.
-    Calls,
+    /// No workflows are started.
+    Calls(Call),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Call {
+    Greet,
+    Drain,
+    /// Of one of so many workflows.
+    History(u64),
 }
 
 /// One timer of a workflow, on the server's clock.
@@ -146,7 +158,7 @@ impl Run {
 
 impl Plan {
     pub(super) fn has_worker(self) -> bool {
-        !matches!(self, Self::Nothing | Self::Calls)
+        !matches!(self, Self::Nothing | Self::Calls(_))
     }
 
     /// The result of a workflow that nobody signals.
@@ -157,7 +169,7 @@ impl Plan {
                 inputs.fold(0, |sum, input| sum.wrapping_add(activity(input)))
             }
             Self::Timer { .. } => seed,
-            Self::Signals | Self::Nothing | Self::Calls => 0,
+            Self::Signals | Self::Nothing | Self::Calls(_) => 0,
         }
     }
 }
@@ -196,7 +208,7 @@ pub(super) fn sticky_queue(name: &str) -> TaskQueue {
     TaskQueue { name: format!("{name}-sticky"), kind: 2, normal_name: name.to_owned() }
 }
 
-fn complete(result: i64) -> Command {
+pub(super) fn complete(result: i64) -> Command {
     let attributes = CompleteWorkflowExecutionCommandAttributes { result: Some(payloads(result)) };
     command(CommandType::CompleteWorkflowExecution, Attributes::CompleteWorkflowExecutionCommandAttributes(attributes))
 }

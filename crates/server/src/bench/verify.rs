@@ -113,7 +113,7 @@ fn check(events: &[HistoryEvent], plan: Plan) -> Result<(), String> {
         Plan::Activities { count: activities } => check_activities(events, activities),
         Plan::Timer { duration } => check_timer(events, duration),
         Plan::Signals => check_signals(events),
-        Plan::Nothing | Plan::Calls => Ok(()),
+        Plan::Nothing | Plan::Calls(_) => Ok(()),
     }
 }
 

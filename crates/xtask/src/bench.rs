@@ -1,0 +1,57 @@
+//! The comparisons of `docs/benchmarks.md`, one after the other, with the program that is shipped.
+
+use std::fs;
+use std::path::PathBuf;
+use std::process::Command;
+
+use anyhow::{Context as _, Result};
+use clap::ValueEnum;
+
+use crate::shell;
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub(crate) enum Part {
+    /// Beside Restate, and beside the official server if `temporal` is on the path.
+    Peers,
+    /// Beside bare calls and bare syncs.
+    Limits,
+    /// All on one workflow, or on one shard.
+    Hot,
+    /// A million closed workflows, kept and then removed.
+    Closed,
+    /// A million tasks in one queue.
+    Backlog,
+    /// Ten million open workflows.
+    Open,
+}
+
+pub(crate) fn bench(parts: &[Part], pairs: u32, binary: Option<PathBuf>) -> Result<()> {
+    let binary = binary.map_or_else(shell::release_binary, Ok)?;
+    let binary = fs::canonicalize(&binary).with_context(|| format!("there is no {}", binary.display()))?;
+    let charts = shell::target().join("bench");
+    fs::create_dir_all(&charts)?;
+    shell::need("python3", "--version", &["python3"])?;
+    let begun = shell::Stopwatch::start();
+    for part in if parts.is_empty() { Part::value_variants() } else { parts } {
+        shell::say(&format!("\n== {part:?}, after {begun}"));
+        let (script, argument) = match part {
+            Part::Peers => {
+                shell::need("npm", "--version", &["npm"])?;
+                ("peers.py", None)
+            }
+            Part::Limits => ("goals.py", None),
+            Part::Hot => ("hot_spots.py", None),
+            Part::Closed => {
+                shell::need("faketime", "--version", &["faketime"])?;
+                shell::say(&format!("its chart will be in {}", charts.display()));
+                ("aging.py", Some("closed"))
+            }
+            Part::Backlog => ("aging.py", Some("backlog")),
+            Part::Open => ("aging.py", Some("open")),
+        };
+        let mut python = Command::new("python3");
+        python.arg(shell::root().join("e2e/python").join(script)).arg(&binary).arg(pairs.to_string()).args(argument);
+        shell::run(python.current_dir(&charts))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,149 @@
+"""Whether a full node costs more than a new one: it is filled, and then takes turns with new ones.
+
+    python3 e2e/python/aging.py BINARY [PAIRS [closed|backlog|open [WORKFLOWS]]]
+
+closed   a million workflows are done and kept; later the clock is put forward (`faketime`), and retention removes them
+backlog  a million tasks wait in one queue, and are taken
+open     ten million workflows wait, and the node is killed; needs 15 GB of disk
+
+How the first went is drawn to `soak.svg` in the current directory. What reaches the device is counted for all who write to it.
+"""
+
+import json
+import os
+import pathlib
+import subprocess
+import sys
+import tempfile
+import time
+import urllib.request
+from functools import partial
+from statistics import median
+
+from loads import WINDOW, bench, on_new_node
+from servers import DevServer, free_port
+from turns import compare
+
+WORK = ["-c", "400", "--verify-max", "0", *WINDOW]
+# As long as the names that `bench` makes up.
+NAME = ["--name", "bench-0a1b2c3d"]
+# What a new node is given where it needs something to work on.
+FEW = 20_000
+
+
+def exactly(count: int, scenario: str, in_flight: int = 400) -> list[str]:
+    return ["--scenario", scenario, "-c", str(in_flight), "--warmup", "0s", "--count", str(count)]
+
+
+def left_open(count: int) -> list[str]:
+    return [*exactly(count, "start"), *NAME, "--leave-open"]
+
+
+def histories(count: int) -> list[str]:
+    return ["--scenario", "histories", "-c", "50", "--workflows", str(count), *NAME, *WINDOW]
+
+
+class Full(DevServer):
+    def __init__(self, binary: str, data: str, pairs: int) -> None:
+        self.http = free_port()
+        self.pairs = pairs
+        self.environment: list[str] = []
+        super().__init__(binary, data=data, options=("--headless", "--http-port", str(self.http)))
+
+    def command(self) -> list[str]:
+        return ["env", *self.environment, *super().command()]
+
+    def bench(self, load: list[str]) -> dict:
+        return bench(self.binary, self, load)
+
+    def beside_new(self, title: str, load: list[str], *of_new: list[str]) -> None:
+        compare(self.pairs, title, partial(self.bench, load), "new", partial(on_new_node, self.binary, *(of_new or [load])))
+
+    def tell_memory(self, title: str) -> None:
+        status = dict(line.split(":", 1) for line in pathlib.Path(f"/proc/{self.process.pid}/status").read_text().splitlines())
+        now, most = (int(status[name].split()[0]) * 1024 / 1e6 for name in ("VmRSS", "VmHWM"))
+        print(f"{title}: {now:.0f} MB resident, {most:.0f} MB at most", flush=True)
+
+    def tell_disk(self, title: str, count: int) -> None:
+        # Files come and go meanwhile, of which `du` complains.
+        sizes = (subprocess.run(["du", "-sB1", f"{self.data}/{part}"], capture_output=True).stdout for part in ("state", "wal"))
+        state, log = (int(size.split()[0]) for size in sizes)
+        print(f"{title}: {state / count / 1e3:.2f} KB of state each, {log / 1e6:.0f} MB of log", flush=True)
+
+    def written(self) -> int:
+        device = os.stat(self.data).st_dev
+        return int(pathlib.Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat").read_text().split()[6]) * 512
+
+    def fill(self, title: str, count: int, load: list[str]) -> None:
+        os.sync()
+        before = self.written()
+        report = self.bench(load)
+        written = (self.written() - before) / count / 1e3
+        print(f"{title}: {report['per_second']:.0f}/s, {report['server_cpu_ms_each']:.3f} ms of CPU and {written:.1f} KB to the device each")
+        self.tell_memory(title)
+        self.tell_disk(title, count)
+
+    def restart(self, *environment: str) -> float:
+        """Seconds from a kill until workflows with an activity are done, enough to be of all shards."""
+        self.environment = list(environment)
+        begun = time.monotonic()
+        self.kill()
+        self.start()
+        self.bench([*exactly(64, "activities", 64), "--verify-max", "0"])
+        return time.monotonic() - begun
+
+    def executions(self) -> int:
+        answer = urllib.request.urlopen(f"http://127.0.0.1:{self.http}/api/v1/namespaces/default/workflow-count")
+        return int(json.load(answer).get("count", 0))
+
+
+def closed(node: Full, count: int) -> None:
+    # The program `faketime` would stand between us and the server. It knows where its library is.
+    library = subprocess.run(["faketime", "-m", "now", "printenv", "LD_PRELOAD"], stdout=subprocess.PIPE, text=True, check=True).stdout.strip()
+    small = [on_new_node(node.binary, exactly(5_000, "activities"))["server_resident_bytes"] / 1e6 for _ in range(node.pairs)]
+    print(f"5,000 closed: {median(small):.0f} MB resident ({min(small):.0f} to {max(small):.0f})", flush=True)
+    title = f"{count:,} closed"
+    node.fill(title, count, [*exactly(count, "soak"), *NAME, "--server-data", node.data, "--chart", "soak.svg"])
+    node.beside_new(title, WORK)
+    node.beside_new(f"{title}, histories", histories(count), [*exactly(FEW // 4, "activities"), *NAME], histories(FEW // 4))
+    begun = time.monotonic()
+    node.restart(f"LD_PRELOAD={library}", "FAKETIME=+100d", "FAKETIME_DONT_FAKE_MONOTONIC=1")
+    # Those of the restart are young.
+    while node.executions() > 64:
+        time.sleep(2)
+    node.tell_memory(f"removed in {time.monotonic() - begun:.0f} s")
+    node.restart()
+    node.beside_new(f"{count:,} removed", WORK)
+    node.tell_disk(f"{count:,} removed", count)
+
+
+def backlog(node: Full, count: int) -> None:
+    title = f"{count:,} tasks"
+    node.fill(title, count, left_open(count))
+    node.beside_new(f"{title}, another queue", WORK)
+    drain = lambda count: [*exactly(count, "drain", 100), *NAME]
+    node.beside_new(f"{title}, taken", drain(count // node.pairs), left_open(FEW), drain(FEW))
+    node.tell_memory(f"{title}, taken")
+
+
+def open_ones(node: Full, count: int) -> None:
+    title = f"{count:,} open"
+    node.fill(title, count, left_open(count))
+    node.beside_new(title, WORK)
+    print(f"{title}: from a kill to workflows done", *(f"{node.restart():.1f}" for _ in range(node.pairs)), "s", flush=True)
+
+
+PARTS = {"closed": (closed, 1_000_000), "backlog": (backlog, 1_000_000), "open": (open_ones, 10_000_000)}
+
+
+def main() -> None:
+    if len(sys.argv) < 2 or not set(sys.argv[3:4]) <= set(PARTS):
+        sys.exit(__doc__)
+    pairs = int(sys.argv[2]) if len(sys.argv) > 2 else 5
+    for name in sys.argv[3:4] or PARTS:
+        part, count = PARTS[name]
+        with tempfile.TemporaryDirectory(prefix="perpetuo-aging-") as data, Full(sys.argv[1], data, pairs) as node:
+            part(node, int(sys.argv[4]) if len(sys.argv) > 4 else count)
+
+
+main()
