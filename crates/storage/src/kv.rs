@@ -132,7 +132,8 @@ impl Scan {
 }
 
 /// The first key behind all that begin with `prefix`, if there is one.
-fn behind_prefix(prefix: &[u8]) -> Option<Vec<u8>> {
+#[must_use]
+pub fn behind_prefix(prefix: &[u8]) -> Option<Vec<u8>> {
     let last = prefix.iter().rposition(|&byte| byte != u8::MAX)?;
     let mut end = prefix[..=last].to_vec();
     end[last] += 1;

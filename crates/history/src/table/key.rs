@@ -118,14 +118,7 @@ fn prefix_of(key: &[u8]) -> Option<&[u8]> {
 
 /// The key behind every key that begins with `prefix`.
 pub(crate) fn after_prefix(prefix: &[u8]) -> Vec<u8> {
-    let mut end = prefix.to_vec();
-    while let Some(last) = end.pop() {
-        if last < u8::MAX {
-            end.push(last + 1);
-            return end;
-        }
-    }
-    unreachable!("a prefix begins with a cell, which is below 0xffff")
+    storage::behind_prefix(prefix).expect("a prefix begins with a cell, which is below 0xffff")
 }
 
 /// The cell of a key of `table` and what follows its header.
