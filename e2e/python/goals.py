@@ -22,6 +22,7 @@ CALLS = 8
 # The number of nodes, the load, and the bare calls it is compared with.
 ROWS = {
     "1 node, 1 activity, 400 in flight": (1, ["-c", "400"], ["-c", "400"]),
+    "1 node, 1 activity, 50 in flight": (1, ["-c", "50"], ["-c", "50"]),
     "1 node, 10 activities, 50 in flight": (1, ["-c", "50", "--activities", "10"], ["-c", "50"]),
     "1 node, 1 activity, 500 a second": (1, ["-c", "400", "--rate", "500"], ["-c", "400", "--rate", str(500 * CALLS)]),
     "1 node, one at a time": (1, ["-c", "1"], ["-c", "1"]),
