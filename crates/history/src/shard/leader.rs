@@ -310,7 +310,9 @@ impl Leader {
         let mut members = self.context.router.membership_version();
         let mut namespaces = self.context.namespaces.version();
         loop {
-            let wake = match self.turn(pulled) {
+            // Or a flood of due timers takes each place in the pipeline as it comes free, and no request gets one.
+            let gives_way = pulled.is_empty() && !inputs.is_empty();
+            let wake = match self.turn(pulled, self.has_room() && !gives_way) {
                 Ok(wake) => wake,
                 Err(stop) => return stop,
             };
@@ -318,7 +320,7 @@ impl Leader {
             if !is_leading(&role.borrow()) {
                 return Stop::Role;
             }
-            let may_pull = self.in_flight.len() < self.context.config.pipeline_depth;
+            let may_pull = self.has_room();
             let pull_max = self.context.config.batch_inputs_max;
             let awaited = self.search.awaited();
             tokio::select! {
@@ -352,7 +354,6 @@ impl Leader {
                 }
                 Ok(()) = members.changed() => self.dispatch.owners_changed(),
                 Ok(()) = namespaces.changed() => self.reclaim.wake(),
-                () = self.context.group.applied(awaited.unwrap_or(0)), if may_pull && awaited.is_some() => {}
                 _ = inputs.recv_many(pulled, pull_max), if may_pull => {
                     // Whoever else is ready to run may want to ask, too: what is written together costs less.
                     yield_now().await;
@@ -360,13 +361,20 @@ impl Leader {
                     let _ = inputs.recv_many(pulled, room).now_or_never();
                     pulled.reverse();
                 }
+                // After the requests: the search gives way to them, and this stays ready until it has begun.
+                () = self.context.group.applied(awaited.unwrap_or(0)), if may_pull && awaited.is_some() => {}
                 () = sleep_until(wake) => {}
             }
         }
     }
 
-    /// Everything that can be done now, the last of `pulled` first. Returns when to look again at the latest.
-    fn turn(&mut self, pulled: &mut Vec<Input>) -> Result<Option<Instant>, Stop> {
+    fn has_room(&self) -> bool {
+        self.in_flight.len() < self.context.config.pipeline_depth
+    }
+
+    /// Everything that can be done now: requests, the last of `pulled` first, and a piece of the chores, which nobody
+    /// has asked for. Returns when to look again at the latest.
+    fn turn(&mut self, pulled: &mut Vec<Input>, with_chores: bool) -> Result<Option<Instant>, Stop> {
         self.note_applied();
         self.verify().or_else(|fault| match fault {
             Fault::Stop(stop) => Err(stop),
@@ -379,7 +387,7 @@ impl Leader {
                 self.propose();
             }
         }
-        if self.in_flight.len() < self.context.config.pipeline_depth {
+        if with_chores {
             let now = self.read_clock();
             has_more |= self.timers.scan_slice(&*self.context.kv, now)?;
             has_more |= self.scan_pending()?;
@@ -564,7 +572,7 @@ impl Leader {
     }
 
     fn next_wake(&self) -> Instant {
-        if self.in_flight.len() >= self.context.config.pipeline_depth {
+        if !self.has_room() {
             // Nothing is evaluated before a commit, which wakes the loop.
             return Instant::now() + SLEEP_MAX;
         }

@@ -1,5 +1,6 @@
 //! Closed runs are removed, and nothing of them stays.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use api::Error;
@@ -47,6 +48,29 @@ fn everything_goes_after_the_retention_time() {
         client.terminate("open").await.unwrap();
         tokio::time::sleep(RETENTION + MARGIN).await;
         assert_eq!(rows(life), 0);
+    });
+}
+
+#[test]
+fn requests_are_answered_while_a_flood_of_runs_is_removed() {
+    let mut world = World::new();
+    world.retention = RETENTION;
+    world.config.deletions_per_batch_max = 1;
+    world.live(async |life| {
+        let client = &life.client;
+        for number in 0..400 {
+            client.start(&format!("w{number}")).await;
+            client.terminate(&format!("w{number}")).await.unwrap();
+        }
+        let all = rows(life);
+        tokio::time::sleep(RETENTION - MARGIN / 4).await;
+        world.ahead_millis.store(60_000, Ordering::Relaxed);
+        // Each shard looks at the clock with its first request.
+        for number in 0..6 {
+            client.start(&format!("new-{number}")).await;
+        }
+        let left = rows(life);
+        assert!(all / 2 < left && left < all, "{left} of {all} rows are left");
     });
 }
 
