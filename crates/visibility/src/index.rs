@@ -15,6 +15,7 @@ mod numbers;
 mod packed;
 mod texts;
 
+mod runs;
 mod segment;
 mod shelf;
 
@@ -43,7 +44,8 @@ pub(crate) use self::view::{Found, View};
 
 use self::build::Building;
 use self::part::Part;
-use self::segment::{ROWS_MAX, RUN_ID, WORKFLOW_ID, run_hash};
+use self::runs::RunName;
+use self::segment::{ROWS_MAX, RUN_ID, WORKFLOW_ID};
 use self::shelf::Shelf;
 use crate::document::Document;
 use crate::rows::{Rows, Run};
@@ -310,13 +312,13 @@ impl State {
 impl Space {
     /// What the segments say of the run is so no more.
     fn outdate(&mut self, run: &Run) {
-        let hash = run_hash(&run.workflow_id, &run.run_id);
-        self.parts.iter_mut().for_each(|part| part.outdate_run(hash));
+        let name = RunName::of(&run.workflow_id, &run.run_id);
+        self.parts.iter_mut().for_each(|part| part.outdate_run(name));
     }
 
     fn holds(&self, key: &[u8], run: &Run) -> bool {
-        let hash = run_hash(&run.workflow_id, &run.run_id);
-        self.head.contains_key(key) || self.parts.iter().any(|part| part.has_run(hash))
+        let name = RunName::of(&run.workflow_id, &run.run_id);
+        self.head.contains_key(key) || self.parts.iter().any(|part| part.has_run(name))
     }
 }
 

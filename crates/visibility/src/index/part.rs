@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::packed::{BLOCK_WORDS, Block, ones};
 use super::plan::Plan;
+use super::runs::RunName;
 use super::shelf::Stored;
 
 /// See the module.
@@ -47,15 +48,15 @@ impl Part {
         }
     }
 
-    /// The same, by the hash of a run.
-    pub(super) fn outdate_run(&mut self, hash: u64) {
-        if let Some(row) = self.stored.runs.find(hash) {
+    /// The same, by the name of a run.
+    pub(super) fn outdate_run(&mut self, name: RunName) {
+        if let Some(row) = self.stored.runs.find(name) {
             self.outdate(row);
         }
     }
 
-    pub(super) fn has_run(&self, hash: u64) -> bool {
-        self.stored.runs.find(hash).is_some_and(|row| self.is_alive(row))
+    pub(super) fn has_run(&self, name: RunName) -> bool {
+        self.stored.runs.find(name).is_some_and(|row| self.is_alive(row))
     }
 
     /// The matching rows from `first` on, ascending, looked for a block at a time.

@@ -6,10 +6,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use base::{AttributeType, SYSTEM_ATTRIBUTES, cell_of};
-use xxhash_rust::xxh3::Xxh3;
 
 use super::numbers::{self, Numbers};
-use super::packed::Packed;
 use super::texts::{self, Texts};
 use crate::document::{Document, Field};
 use crate::value::Value;
@@ -168,66 +166,6 @@ pub(super) fn first_row(rows: Range<usize>, is_so: impl Fn(usize) -> bool) -> us
     start
 }
 
-/// Where the runs of a segment are, to find the one that has changed.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Runs {
-    /// Of each run, in order.
-    pub(super) hashes: Packed,
-    /// Where it is.
-    pub(super) rows: Packed,
-    /// Which beginnings of hashes there are, a bit each: every change of a run asks all segments, and
-    /// nearly all of them have nothing to say.
-    beginnings: Arc<[u64]>,
-}
-
-/// Of the beginnings of a segment's hashes, for each row. One in so many is found in vain.
-const BEGINNINGS_PER_ROW: usize = 16;
-
-/// Names a run within its namespace.
-pub(super) fn run_hash(workflow_id: &str, run_id: &str) -> u64 {
-    let mut hash = Xxh3::new();
-    hash.update(run_id.as_bytes());
-    hash.update(workflow_id.as_bytes());
-    hash.digest()
-}
-
-impl Runs {
-    pub(super) fn of(segment: &Segment) -> Self {
-        let hash = |row| run_hash(&segment.workflow_id(row), &segment.run_id(row));
-        let mut runs: Vec<(u64, u64)> = (0..segment.rows).map(|row| (hash(row), row as u64)).collect();
-        runs.sort_unstable();
-        let (hashes, rows): (Vec<u64>, Vec<u64>) = runs.into_iter().unzip();
-        Self::new(Packed::of(&hashes), Packed::of(&rows))
-    }
-
-    pub(super) fn new(hashes: Packed, rows: Packed) -> Self {
-        let words = (hashes.rows() * BEGINNINGS_PER_ROW / 64).next_power_of_two();
-        let mut beginnings = vec![0; words];
-        for hash in (0..hashes.rows()).map(|row| hashes.get(row)) {
-            let (word, bit) = beginning_of(hash, words);
-            beginnings[word] |= bit;
-        }
-        Self { hashes, rows, beginnings: beginnings.into() }
-    }
-
-    /// The row of a run. That two runs have one hash is less likely than that the disk lies.
-    pub(super) fn find(&self, hash: u64) -> Option<usize> {
-        let (word, bit) = beginning_of(hash, self.beginnings.len());
-        if self.beginnings.get(word)? & bit == 0 {
-            return None;
-        }
-        let start = first_row(0..self.hashes.rows(), |row| self.hashes.get(row) >= hash);
-        let is_there = start < self.hashes.rows() && self.hashes.get(start) == hash;
-        is_there.then(|| usize::try_from(self.rows.get(start)).unwrap_or(0))
-    }
-}
-
-/// The word and the bit for a hash among `words`, which are a power of two.
-fn beginning_of(hash: u64, words: usize) -> (usize, u64) {
-    let place = hash.rotate_left(words.trailing_zeros() + 6);
-    ((place >> 6) as usize & words.saturating_sub(1), 1 << (place & 63))
-}
-
 fn system_texts(documents: &[&Document]) -> impl Iterator<Item = (String, Texts)> {
     let names = SYSTEM_ATTRIBUTES.iter().map(|(name, _)| *name).filter(|name| !NUMBERS.contains(name));
     names.filter_map(|name| {
@@ -256,20 +194,4 @@ fn attributes(documents: &[&Document]) -> impl Iterator<Item = (String, Texts)> 
     }
     let columns = columns.into_iter().map(|(name, entries)| (name.to_owned(), Texts::of(&entries)));
     columns.filter(|(_, texts)| texts.entries() > 0).collect::<Vec<_>>().into_iter()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_segment_finds_its_runs_and_no_others() {
-        for rows in [0, 1, 3, 4, 5, 1000, ROWS_MAX as u64] {
-            let mut hashes: Vec<u64> = (0..rows).map(|row| run_hash("w", &row.to_string())).collect();
-            hashes.sort_unstable();
-            let runs = Runs::new(Packed::of(&hashes), Packed::of(&(0..rows).collect::<Vec<_>>()));
-            assert!(hashes.iter().enumerate().all(|(row, hash)| runs.find(*hash) == Some(row)));
-            assert!((0..1000).all(|row| runs.find(run_hash("another", &row.to_string())).is_none()));
-        }
-    }
 }

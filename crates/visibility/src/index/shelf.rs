@@ -19,7 +19,8 @@ use prost::Message;
 use storage::{Batch, Kv, KvError, Op, Scan};
 
 use super::numbers::Numbers;
-use super::segment::{Runs, Segment};
+use super::runs::{RunName, Runs};
+use super::segment::Segment;
 use super::texts::Texts;
 
 const PREFIX: u8 = 0xF2;
@@ -139,7 +140,8 @@ impl Shelf {
     /// Writes a segment, which is not one of the index before its record is: see
     /// [`Shelf::place`].
     pub(super) fn put(&self, id: u64, namespace_id: &str, segment: &Segment) -> Result<Stored, ShelfError> {
-        let runs = Runs::of(segment);
+        let names = (0..segment.rows).map(|row| RunName::of(&segment.workflow_id(row), &segment.run_id(row)));
+        let runs = Runs::of(&names.collect::<Vec<_>>());
         let numbers = segment.numbers.iter().map(|(name, column)| (name.as_str(), true, column.encode()));
         let texts = segment.texts.iter().map(|(name, column)| (name.as_str(), false, column.encode()));
         let places =
@@ -159,7 +161,8 @@ impl Shelf {
             columns.push(IndexColumnName { name: name.to_owned(), numbers: is_numbers, pieces });
         }
         let rows = u32::try_from(segment.rows).expect("the rows of a segment");
-        let record = IndexSegment { namespace_id: namespace_id.to_owned(), rows, columns, size_bytes };
+        let record =
+            IndexSegment { namespace_id: namespace_id.to_owned(), rows, columns, size_bytes, run_ids: runs.ids };
         Ok(Stored { id, record, runs, newest: OnceLock::new() })
     }
 
@@ -260,7 +263,8 @@ impl Shelf {
                 let (words, _) = alive.as_chunks::<8>();
                 words.iter().map(|word| u64::from_le_bytes(*word)).collect()
             });
-            segments.push((Stored { id, record, runs: Runs::new(hashes, rows), newest: OnceLock::new() }, alive));
+            let runs = Runs::new(hashes, rows, record.run_ids);
+            segments.push((Stored { id, record, runs, newest: OnceLock::new() }, alive));
         }
         Ok(Some(segments))
     }

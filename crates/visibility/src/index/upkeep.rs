@@ -11,7 +11,8 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::part::Part;
-use super::segment::{ROWS_MAX, Segment, run_hash};
+use super::runs::RunName;
+use super::segment::{ROWS_MAX, Segment};
 use super::shelf::{Shelf, ShelfError, Stored};
 use super::{Index, Space, State};
 
@@ -102,7 +103,7 @@ impl Index {
             if now.is_some_and(|now| Arc::ptr_eq(&now.document, &sealed.document)) {
                 state.leave_head(&namespace_id, &key);
             } else {
-                part.outdate_run(run_hash(sealed.document.workflow_id(), sealed.document.run_id()));
+                part.outdate_run(RunName::of(sealed.document.workflow_id(), sealed.document.run_id()));
             }
         }
         state.spaces.entry(namespace_id).or_default().parts.push(part);
