@@ -13,8 +13,9 @@ use std::time::Duration;
 
 pub use memory::MemoryDisk;
 
-/// Zeros are written in pieces of this size when a file is extended.
-const ZERO_CHUNK_BYTES: usize = 64 << 10;
+/// Zeros are written in pieces of this size when a file is extended. One page: Linux caches a file in pieces as large as
+/// the writes that made it, and books a whole piece to the process for each small commit, though the device gets a page.
+const ZERO_CHUNK_BYTES: usize = 4 << 10;
 static ZEROS: [u8; ZERO_CHUNK_BYTES] = [0; ZERO_CHUNK_BYTES];
 /// Held for as long as the directory is open, so that no second process writes to it.
 const LOCK_NAME: &str = "lock";

@@ -11,8 +11,9 @@ use super::{Shared, WalError};
 use crate::disk::{Disk, OpenMode};
 
 const PREFIX: &str = "spare-";
-/// Zeros are synced in small steps: the device makes commits wait while it takes them.
-const STEP_BYTES: u64 = 2 << 20;
+/// Zeros are synced in small steps: the device makes commits wait while it takes them. One that syncs a commit in
+/// 0.2 ms took 4 ms beside steps of 2 MB, and 0.9 ms beside these.
+const STEP_BYTES: u64 = 256 << 10;
 
 #[derive(Default)]
 pub(super) struct Spares {

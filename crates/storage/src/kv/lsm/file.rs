@@ -26,7 +26,7 @@ const FOOTER_BYTES: usize = 32;
 const BLOCK_BYTES: usize = 32 << 10;
 const WRITE_BYTES: usize = 256 << 10;
 /// Written between two syncs: a device that takes much at once lets the log wait.
-const UNSYNCED_BYTES_MAX: u64 = 4 << 20;
+const UNSYNCED_BYTES_MAX: u64 = 1 << 20;
 
 /// Blocks in memory, by the number of the file and the offset.
 pub(super) type BlockCache = Cache<(u64, u64), Arc<Block>, BlockWeight>;
@@ -499,6 +499,19 @@ impl<'a> Fields<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::MemoryDisk;
+
+    #[test]
+    fn a_file_from_before_prefix_filters_is_read_for_any_prefix() {
+        let disk = MemoryDisk::new();
+        let stored = include_bytes!("../../../testdata/without-prefix-filter.sst");
+        disk.open(&file_name(1), OpenMode::CreateNew).unwrap().write_at(0, stored).unwrap();
+        let cache = Arc::new(BlockCache::with_weighter(1, 0, BlockWeight));
+        let file = SortedFile::open(&disk, 1, cache, PrefixExtractor::NONE).unwrap();
+        assert!(file.may_touch(Some(KeyHash::of(b"any"))));
+        let key = [0xF1, 0, 2];
+        assert!(file.find(&key, KeyHash::of(&key), None, |found| matches!(found, Found::Value(_))).unwrap());
+    }
 
     #[test]
     fn separators_lie_between() {
