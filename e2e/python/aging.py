@@ -107,7 +107,9 @@ def closed(node: Full, count: int) -> None:
     node.beside_new(title, WORK)
     node.beside_new(f"{title}, histories", histories(count), [*exactly(FEW // 4, "activities"), *NAME], histories(FEW // 4))
     begun = time.monotonic()
-    node.restart(f"LD_PRELOAD={library}", "FAKETIME=+100d", "FAKETIME_DONT_FAKE_MONOTONIC=1")
+    # The threads of the allocator never sleep by a false clock.
+    took = node.restart(f"LD_PRELOAD={library}", "FAKETIME=+100d", "FAKETIME_DONT_FAKE_MONOTONIC=1", "_RJEM_MALLOC_CONF=background_thread:false")
+    print(f"all past retention: from a kill to workflows done {took:.1f} s", flush=True)
     # Those of the restart are young.
     while node.executions() > 64:
         time.sleep(2)

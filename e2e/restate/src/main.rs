@@ -10,7 +10,7 @@ use std::time::Duration;
 use http_body_util::{BodyExt, Full};
 use hyper::body::Bytes;
 use hyper::server::conn::http2;
-use hyper::{Method, Request};
+use hyper::{Method, Request, StatusCode};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::{TokioExecutor, TokioIo};
@@ -70,21 +70,28 @@ struct Load {
 }
 
 impl Load {
-    async fn post(&self, uri: String, body: String) -> Result<Bytes, Box<dyn std::error::Error + Send + Sync>> {
-        let request = Request::builder().method(Method::POST).uri(&uri).header("content-type", "application/json");
-        let answer = self.http.request(request.body(Full::from(body))?).await?;
+    async fn ask(&self, method: Method, uri: String, body: String) -> Result<Bytes, (StatusCode, Bytes)> {
+        let request = Request::builder().method(method).uri(uri).header("content-type", "application/json");
+        let answer = self.http.request(request.body(Full::from(body)).expect("a URL")).await.expect("an answer");
         let status = answer.status();
-        let body = answer.into_body().collect().await?.to_bytes();
-        if !status.is_success() {
-            return Err(format!("{uri}: {status}: {}", body.escape_ascii()).into());
+        let body = answer.into_body().collect().await.expect("a whole answer").to_bytes();
+        if status.is_success() { Ok(body) } else { Err((status, body)) }
+    }
+
+    async fn run(&self, ingress: &str, id: &str, input: u64) -> Result<Bytes, (StatusCode, Bytes)> {
+        match self.ask(Method::POST, format!("{ingress}/Wf/{id}/run"), input.to_string()).await {
+            // A cluster now and then says of a new workflow that it was invoked already.
+            Err((StatusCode::CONFLICT, _)) => {
+                self.ask(Method::GET, format!("{ingress}/restate/workflow/Wf/{id}/attach"), String::new()).await
+            }
+            answer => answer,
         }
-        Ok(body)
     }
 
     async fn workflow(self: Arc<Self>, number: u64) {
         let ingress = &self.ingresses[number as usize % self.ingresses.len()];
-        let uri = format!("{ingress}/Wf/{}-{number}/run", std::process::id());
-        let answer = self.post(uri, number.to_string()).await.expect("a workflow is done");
+        let id = format!("{}-{number}", std::process::id());
+        let answer = self.run(ingress, &id, number).await.expect("a workflow is done");
         assert_eq!(answer, (number..number + self.steps).map(step).sum::<u64>().to_string());
         self.done.fetch_add(1, Ordering::Relaxed);
     }
@@ -137,10 +144,10 @@ async fn main() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let deployment = serde_json::json!({ "uri": format!("http://{}", listener.local_addr().expect("it is bound")) });
     tokio::spawn(work(listener, load.steps));
-    load.post(format!("{admin}/deployments"), deployment.to_string()).await.expect("the worker is registered");
+    load.ask(Method::POST, format!("{admin}/deployments"), deployment.to_string()).await.expect("a deployment");
     for (nth, ingress) in load.ingresses.iter().enumerate() {
         // Other nodes hear of the worker a little later.
-        while load.post(format!("{ingress}/Wf/hello-{nth}/run"), "0".to_owned()).await.is_err() {
+        while load.run(ingress, &format!("hello-{nth}"), 0).await.is_err() {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     }
