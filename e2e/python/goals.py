@@ -22,7 +22,6 @@ CALLS = 8
 # The number of nodes, the load, and the bare calls it is compared with.
 ROWS = {
     "1 node, 1 activity, 400 in flight": (1, ["-c", "400"], ["-c", "400"]),
-    "1 node, 1 activity, 50 in flight": (1, ["-c", "50"], ["-c", "50"]),
     "1 node, 10 activities, 50 in flight": (1, ["-c", "50", "--activities", "10"], ["-c", "50"]),
     "1 node, 1 activity, 500 a second": (1, ["-c", "400", "--rate", "500"], ["-c", "400", "--rate", str(500 * CALLS)]),
     "1 node, one at a time": (1, ["-c", "1"], ["-c", "1"]),
@@ -57,6 +56,7 @@ FIGURES = {
     "p50 ms": (0, median_of("latency_ms", "p50")),
     "p99 ms": (0, median_of("latency_ms", "p99")),
     "MB": (0, lambda reports: median_of("server_resident_bytes")(reports) / 1e6),
+    "load CPU ms": (0, median_of("bench_cpu_ms_each")),
     "call CPU ms": (1, median_of("server_cpu_ms_each")),
     "call p50 ms": (1, median_of("latency_ms", "p50")),
 }

@@ -1,41 +1,47 @@
-"""How much of a node's throughput one workflow and one shard can have, in runs that take turns.
+"""How much of a node's throughput one workflow, one task queue and one shard can have, in runs that take turns; and what a long history costs.
 
     python3 e2e/python/hot_spots.py BINARY [PAIRS]
 
-Each run has a new server on this disk, and one load. Signals go to one workflow or to several in turns; workflows with an activity to a
-node with one shard, or with as many as it has by default.
+Each run has a new server on this disk. Signals go to one workflow or to several in turns; workflows with an activity to one queue or to
+several, and to a node with one shard or with as many as it has by default.
 """
 
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from statistics import median
 
-from loads import WINDOW, on_new_node
-from turns import take_turns
+from loads import WINDOW, bench, new_node, on_new_node
+from turns import FIGURES, take_turns, tell
 
-LOAD = ["-c", "96", "--verify-max", "0", *WINDOW]
-SIGNALS = ["--scenario", "signals", "--signalled-at-once"]
-# What is hot: the load and the shards of the node, first hot and then spread.
+IN_FLIGHT = 96
+SIGNALS = ("--scenario", "signals", "--signalled-at-once")
+# First hot, and then spread.
 SPOTS = {
-    "workflow": (([*SIGNALS, "1"], 4), ([*SIGNALS, "4"], 4)),
-    "shard": (([], 1), ([], 4)),
+    "workflow": ({"load": (*SIGNALS, "1")}, {"load": (*SIGNALS, "4")}),
+    "task queue": ({"queues": 1}, {"queues": 2}),
+    "shard": ({"shards": 1}, {"shards": 4}),
 }
+OF_HISTORY = ("signal", "signal and task", "oldest page", "newest page")
 
 
-def run(binary: str, load: list[str], shards: int) -> float:
-    """Operations per second."""
-    return on_new_node(binary, [*LOAD, *load], options=("--shards", str(shards)))["per_second"]
+def run(binary: str, load: tuple[str, ...] = (), shards: int = 4, queues: int = 1) -> dict:
+    """Each queue has a load and a worker of its own."""
+    each = ["-c", str(IN_FLIGHT // queues), "--verify-max", "0", *WINDOW, *load]
+    with new_node(binary, "--shards", str(shards)) as node, ThreadPoolExecutor(queues) as pool:
+        reports = pool.map(partial(bench, binary, node), [each] * queues)
+        return {"per_second": sum(report["per_second"] for report in reports)}
 
 
 def main() -> None:
     binary = sys.argv[1]
     pairs = int(sys.argv[2]) if len(sys.argv) > 2 else 5
     for spot, places in SPOTS.items():
-        runs = take_turns(pairs, *(partial(run, binary, *place) for place in places))
-        hot, spread = (median(column) for column in zip(*runs))
-        shares = sorted(hot / spread for hot, spread in runs)
-        span = f"{shares[0]:.2f} to {shares[-1]:.2f}"
-        print(f"one {spot:8} {hot:7.0f}/s, spread {spread:7.0f}/s, share {median(shares):.2f} ({span})", flush=True)
+        runs = take_turns(pairs, *(partial(run, binary, **place) for place in places))
+        tell(runs, f"one {spot}", "spread", {"per second": FIGURES["per second"]})
+    grown = [on_new_node(binary, ["--scenario", "long-history"])["sizes"] for _ in range(pairs)]
+    for what in OF_HISTORY:
+        runs = [(sizes[-1][what], sizes[0][what]) for sizes in grown]
+        tell(runs, f"longest history, {what}", "shortest", {name: FIGURES[name] for name in ("server CPU, ms each", "p50 ms")})
 
 
 main()

@@ -1,12 +1,14 @@
 """`perpetuo bench` against servers that are there, or new ones on this disk. Load and worker share the machine with them."""
 
+import contextlib
 import json
 import subprocess
 import tempfile
+from collections.abc import Iterator
 
 from servers import Cluster, DevServer
 
-SECONDS = 5
+SECONDS = 10
 WINDOW = ["--warmup", "2s", "--duration", f"{SECONDS}s"]
 
 
@@ -19,11 +21,17 @@ def bench(binary: str, servers: DevServer | Cluster, load: list[str]) -> dict:
     return json.loads(subprocess.run(bench_command(binary, servers, load), stdout=subprocess.PIPE, text=True, check=True).stdout)
 
 
+@contextlib.contextmanager
+def new_node(server: str, *options: str) -> Iterator[DevServer]:
+    with tempfile.TemporaryDirectory(prefix="perpetuo-load-") as folder:
+        with DevServer(server, data=f"{folder}/data", options=("--headless", *options)) as node:
+            yield node
+
+
 def on_new_node(binary: str, *loads: list[str], server: str | None = None, options: tuple[str, ...] = ()) -> dict:
     """The report of the last load. `server` is another program that starts alike."""
-    with tempfile.TemporaryDirectory(prefix="perpetuo-load-") as folder:
-        with DevServer(server or binary, data=f"{folder}/data", options=("--headless", *options)) as node:
-            return [bench(binary, node, load) for load in loads][-1]
+    with new_node(server or binary, *options) as node:
+        return [bench(binary, node, load) for load in loads][-1]
 
 
 def on_new_nodes(binary: str, nodes: int, load: list[str]) -> dict:

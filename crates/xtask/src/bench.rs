@@ -15,7 +15,7 @@ pub(crate) enum Part {
     Peers,
     /// Beside bare calls and bare syncs.
     Limits,
-    /// All on one workflow, or on one shard.
+    /// All on one workflow, one task queue or one shard; and one long history.
     Hot,
     /// A million closed workflows, kept and then removed.
     Closed,
