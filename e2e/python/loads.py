@@ -4,10 +4,13 @@ import contextlib
 import json
 import subprocess
 import tempfile
+import time
 from collections.abc import Iterator
 
 from servers import Cluster, DevServer
 
+# A new cluster moves its leaders, which is not what is to be measured.
+SETTLING_SECONDS = 10
 SECONDS = 10
 WINDOW = ["--warmup", "2s", "--duration", f"{SECONDS}s"]
 
@@ -38,4 +41,5 @@ def on_new_nodes(binary: str, nodes: int, load: list[str]) -> dict:
     if nodes == 1:
         return on_new_node(binary, load)
     with Cluster(binary, nodes) as cluster:
+        time.sleep(SETTLING_SECONDS)
         return bench(binary, cluster, load)

@@ -9,12 +9,11 @@ import tempfile
 import time
 import urllib.request
 
+from loads import SETTLING_SECONDS
 from servers import free_port, wait_for_port
 
 # The goals in `docs/benchmarks.md` are set beside this one.
 VERSION = os.environ.get("PEER_VERSION", "1.7.12")
-# A new cluster moves the leaders of its partitions, which is not what is to be measured.
-SETTLING_SECONDS = 10
 LOAD = pathlib.Path(__file__).parents[1] / "restate"
 
 
