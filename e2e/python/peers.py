@@ -1,6 +1,6 @@
 """The same loads for this server and for others, in runs that take turns on one machine: workflows with activities.
 
-    python3 e2e/python/peers.py BINARY [PAIRS [restate|temporal]]
+    python3 e2e/python/peers.py BINARY [PAIRS [restate|temporal [PART OF A ROW'S NAME]]]
 
 The others are Restate, which npm has (`PEER_VERSION` chooses another than the usual one), and the development server of Temporal, if
 `temporal` is on the path. All keep their data on this disk; each run has new servers with their defaults, and a load and a worker of the
@@ -46,7 +46,7 @@ def main() -> None:
     binary = sys.argv[1]
     pairs = int(sys.argv[2]) if len(sys.argv) > 2 else 5
     official = shutil.which("temporal")
-    wanted = sys.argv[3:] or ["restate", *["temporal"] * bool(official)]
+    wanted = sys.argv[3:4] or ["restate", *["temporal"] * bool(official)]
     if unknown := set(wanted) - {"restate", "temporal"}:
         sys.exit(f"there is no peer {', '.join(unknown)}: restate or temporal")
     if "temporal" in wanted and not official:
@@ -54,6 +54,8 @@ def main() -> None:
     with tempfile.TemporaryDirectory(prefix="peers-") as folder:
         restate = Restate(folder) if "restate" in wanted else None
         for name, load in LOADS.items():
+            if not all(part in name for part in sys.argv[4:]):
+                continue
             ours = partial(on_new_nodes, binary, load.nodes, load.arguments())
             if restate:
                 theirs = partial(restate.run, load.nodes, load.in_flight, load.activities, SECONDS, load.rate)

@@ -112,7 +112,7 @@ class Cluster:
         self.restarted: dict[int, subprocess.Popen] = {}
 
     def __enter__(self) -> "Cluster":
-        argv = [self.binary, "cluster", "dev", "--nodes", str(self.nodes), "--dir", self.folder.name, "--port", str(free_port())]
+        argv = [self.binary, "cluster", "dev", "--nodes", str(self.nodes), "--dir", self.folder.name, "--port", "0"]
         self.process = subprocess.Popen(argv, stdout=subprocess.DEVNULL, env={**os.environ, **self.settings})
         description = pathlib.Path(self.folder.name, "cluster.json")
         deadline = time.monotonic() + 60
