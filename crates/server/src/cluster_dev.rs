@@ -65,6 +65,16 @@ pub(crate) struct LocalCluster {
 const READY_MAX: Duration = Duration::from_secs(30);
 const STOP_MAX: Duration = Duration::from_secs(5);
 
+/// None of the `count` from `first` on, which look free until their nodes listen.
+fn free_port_beside(first: u16, count: u8) -> std::io::Result<u16> {
+    loop {
+        let port = free_port()?;
+        if port < first || port - first >= count.into() {
+            return Ok(port);
+        }
+    }
+}
+
 impl LocalCluster {
     /// Starts the processes and waits until every shard has a leader.
     pub(crate) async fn start(
@@ -75,6 +85,7 @@ impl LocalCluster {
         log_level: &str,
     ) -> anyhow::Result<Self> {
         let mut description = Description::default();
+        let address = || free_port_beside(first_port, nodes).map(|port| format!("127.0.0.1:{port}"));
         for index in 0..nodes {
             let id = u64::from(index) + 1;
             let port = match first_port {
@@ -85,10 +96,10 @@ impl LocalCluster {
                 id,
                 pid: 0,
                 grpc_address: format!("127.0.0.1:{port}"),
-                peer_address: format!("127.0.0.1:{}", free_port()?),
-                admin_address: format!("127.0.0.1:{}", free_port()?),
-                metrics_address: format!("127.0.0.1:{}", free_port()?),
-                ui_address: format!("127.0.0.1:{}", free_port()?),
+                peer_address: address()?,
+                admin_address: address()?,
+                metrics_address: address()?,
+                ui_address: address()?,
                 log: dir.join(format!("node-{id}.log")),
             });
         }
@@ -330,4 +341,16 @@ fn banner(dir: &Path, description: &Description, shards: u32) {
         output::line(&format!("What the nodes do now: perpetuo top --address {}", node.admin_address));
     }
     output::line(&format!("Data: {}. Ctrl-C ends all nodes.", dir.display()));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ports_that_were_asked_for_are_not_picked_for_something_else() {
+        // They are picked one after the other.
+        let first = free_port().unwrap();
+        assert!(!(first..first + 9).contains(&free_port_beside(first, 9).unwrap()));
+    }
 }
