@@ -36,6 +36,7 @@ REGISTRY: dict[str, Callable[["Env"], Awaitable[None]]] = {}
 THREADS = ThreadPoolExecutor(32)
 # What is told of a run whose scenario failed.
 TELL_SECONDS = 10
+TOLD_RUNS = 5
 TOLD_EVENTS = 60
 TOLD_CHARS = 600
 
@@ -158,13 +159,17 @@ class Env:
 
     async def tell(self) -> None:
         """Prints the histories of the runs of a scenario that failed, as far as they can be had."""
-        for handle in self.handles:
+        todo = [(handle.id, handle.result_run_id or handle.run_id, 1) for handle in reversed(self.handles)]
+        while todo:
+            workflow_id, run_id, number = todo.pop()
             try:
-                history = await asyncio.wait_for(self.history(handle), TELL_SECONDS)
+                history = await asyncio.wait_for(self.history_of(workflow_id, run_id), TELL_SECONDS)
             except (RPCError, TimeoutError) as error:
-                print(f"{self.name}: no history of {handle.id}: {error}", file=sys.stderr, flush=True)
+                print(f"{self.name}: no history of {workflow_id}: {error}", file=sys.stderr, flush=True)
                 continue
-            lines = [f"{self.name}: {handle.id}, run {history.run_id}"]
+            if number < TOLD_RUNS:
+                todo += [(workflow_id, following, number + 1) for following in next_runs(history)]
+            lines = [f"{self.name}: {workflow_id}, run {history.run_id}"]
             for event in history.events[-TOLD_EVENTS:]:
                 told = text_format.MessageToString(attributes(event), as_one_line=True)[:TOLD_CHARS]
                 lines.append(f"  {event.event_time.ToJsonString()} {event.event_id} {kind(event)} {told}")

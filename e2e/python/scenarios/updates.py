@@ -342,17 +342,15 @@ async def updates_along_a_chain_of_runs(env: Env) -> None:
         current = env.client.get_workflow_handle(handle.id)
         runs = []
         for reached in (1, 2, 3):
-            before = runs[-1] if runs else ""
-
-            async def at_next(before: str = before) -> bool:
-                return (await current.describe()).run_id != before
-
-            await eventually(at_next)
-            runs.append(await current.execute_update("go_on", reached, id=f"step-{reached}", result_type=str))
+            named = env.client.get_workflow_handle(handle.id, run_id=(await current.describe()).run_id)
+            # An update whose answer was lost with a node is repeated. Its id means something only to the run that took
+            # it: if no run is named, the next one takes it for a new update.
+            first = current if env.calm else named
+            for asked in (first, named):
+                assert await asked.execute_update("go_on", reached, id=f"step-{reached}", result_type=str) == named.run_id
+            runs.append(named.run_id)
         assert await handle.result() == 3
-    # An update whose answer was lost with a node is repeated, and the next run knows nothing of it.
-    if env.calm:
-        assert len(set(runs)) == 3 and runs[0] == handle.result_run_id
+    assert len(set(runs)) == 3 and runs[0] == handle.result_run_id
 
 
 @workflow.defn
