@@ -337,6 +337,8 @@ pub(super) struct Writer {
     /// Once there is a deleted range, no row follows.
     ranges: Option<Vec<Fence>>,
     filter: Filter,
+    /// Of the block's rows. A large filter is not in the processor's cache: added together, they wait for memory once.
+    hashes: Vec<KeyHash>,
     extractor: PrefixExtractor,
     prefixes: PrefixFilter,
     pub(super) facts: Facts,
@@ -363,6 +365,7 @@ impl Writer {
             rows: Vec::new(),
             ranges: None,
             filter: Filter::new(rows_max),
+            hashes: Vec::new(),
             extractor,
             prefixes: PrefixFilter::new(extractor, prefixes_max),
             facts: Facts::default(),
@@ -376,7 +379,7 @@ impl Writer {
         }
         self.last.clear();
         self.last.extend_from_slice(key);
-        self.filter.add(hash);
+        self.hashes.push(hash);
         self.prefixes.add_row(self.extractor.of_key(key));
         self.facts.rows += 1;
         block::push_row(&mut self.raw, key, value);
@@ -420,6 +423,7 @@ impl Writer {
         let (offset, before) = (self.at + self.out.len() as u64, self.out.len());
         block::close(&self.raw, &mut self.out);
         self.raw.clear();
+        self.hashes.drain(..).for_each(|hash| self.filter.add(hash));
         let len = u32::try_from(self.out.len() - before).map_err(io::Error::other)?;
         let fence = Fence { from: std::mem::take(&mut self.from), offset, len };
         self.ranges.as_mut().unwrap_or(&mut self.rows).push(fence);

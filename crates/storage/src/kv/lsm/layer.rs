@@ -132,6 +132,9 @@ fn step<'a>(rest: &mut Range<'a, Key, Value>, way: Way) -> Option<(&'a Key, &'a 
 /// The newest row of each key that no newer layer hides, deletions included.
 pub(super) struct Merge<'a> {
     heads: Vec<Head<'a>>,
+    /// The heads that have a row left, the next one last. Rows of a run follow each other in one layer, so that a head
+    /// most often stays where it is: one comparison, however many layers there are.
+    order: Vec<usize>,
     way: Way,
     key: Vec<u8>,
     at: Option<usize>,
@@ -143,25 +146,30 @@ struct Head<'a> {
     span: Option<Span>,
 }
 
+impl Head<'_> {
+    fn key(&self) -> Option<&[u8]> {
+        self.cursor.row().map(|(key, _)| key)
+    }
+}
+
 impl<'a> Merge<'a> {
     /// `layers` are the newest first.
     pub(super) fn new(layers: impl IntoIterator<Item = Layer<'a>>, bounds: KeyRange<'a>, way: Way) -> io::Result<Self> {
         let heads = layers.into_iter().map(|layer| Ok(Head { layer, cursor: layer.rows(bounds, way)?, span: None }));
-        Ok(Self { heads: heads.collect::<io::Result<_>>()?, way, key: Vec::new(), at: None })
+        let heads: Vec<_> = heads.collect::<io::Result<_>>()?;
+        let mut merge = Self { order: Vec::with_capacity(heads.len()), heads, way, key: Vec::new(), at: None };
+        (0..merge.heads.len()).for_each(|at| merge.line_up(at));
+        Ok(merge)
     }
 
     /// Goes to the next row; false when there is none.
     pub(super) fn advance(&mut self) -> io::Result<bool> {
         loop {
-            if self.at.is_some() {
-                self.leave()?;
-            }
-            self.at = self.next_head();
+            self.leave()?;
+            self.at = self.order.pop();
             let Some(at) = self.at else { return Ok(false) };
             self.key.clear();
-            if let Some((key, _)) = self.heads[at].cursor.row() {
-                self.key.extend_from_slice(key);
-            }
+            self.key.extend_from_slice(self.heads[at].key().unwrap_or_default());
             if !self.is_hidden(at)? {
                 return Ok(true);
             }
@@ -175,26 +183,23 @@ impl<'a> Merge<'a> {
 
     /// Puts all layers behind the key.
     fn leave(&mut self) -> io::Result<()> {
-        for head in &mut self.heads {
-            if head.cursor.row().is_some_and(|(key, _)| key == self.key) {
-                head.cursor.advance()?;
-            }
+        while let Some(at) = self.at {
+            self.heads[at].cursor.advance()?;
+            self.line_up(at);
+            self.at = self.order.pop_if(|next| *next != at && self.heads[*next].key() == Some(&self.key));
         }
         Ok(())
     }
 
-    /// The newest layer with the key that comes next.
-    fn next_head(&self) -> Option<usize> {
-        let mut next: Option<(usize, &[u8])> = None;
-        for (at, head) in self.heads.iter().enumerate() {
-            let Some((key, _)) = head.cursor.row() else { continue };
-            let is_before =
-                next.is_none_or(|(_, best)| if self.way == Way::Descending { key > best } else { key < best });
-            if is_before {
-                next = Some((at, key));
-            }
-        }
-        next.map(|(at, _)| at)
+    /// Gives a head its place in the order: by its key, and before older layers with the same.
+    fn line_up(&mut self, at: usize) {
+        let key @ Some(_) = self.heads[at].key() else { return };
+        let later = self.order.iter().rposition(|&other| {
+            let by_key = key.cmp(&self.heads[other].key());
+            let by_key = if self.way == Way::Descending { by_key.reverse() } else { by_key };
+            by_key.then(at.cmp(&other)).is_lt()
+        });
+        self.order.insert(later.map_or(0, |place| place + 1), at);
     }
 
     fn is_hidden(&mut self, at: usize) -> io::Result<bool> {
