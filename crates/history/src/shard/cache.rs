@@ -188,9 +188,9 @@ impl Cache {
         self.clock += 1;
         let entry = self.runs.get_mut(run)?;
         if self.clock - entry.used > TOUCH_SLACK {
-            self.order.remove(&entry.used);
+            let run = self.order.remove(&entry.used).expect("every entry has its place");
             entry.used = self.clock;
-            self.order.insert(self.clock, run.clone());
+            self.order.insert(self.clock, run);
         }
         Some(entry)
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use base::Timestamp;
 use bytes::Bytes;
 use cluster::Feature;
-use execution::workflow::{Change, State};
+use execution::workflow::{Change, RowKey, State};
 
 use super::cache::{Entry, EventBatch, PendingRow};
 use super::count;
@@ -56,29 +56,13 @@ impl Leader {
             let entry = self.cache.get(&run).expect("inserted above");
             let is_seen_changed = state.is_seen_changed(entry.state.as_ref());
             let was_open = entry.state.as_ref().is_none_or(|before| before.delete_after().is_none());
-            let rows = rows.into_iter().map(|row| (state.encode_row(&row), row));
-            // What a row was that never was, or is gone, needs no delete.
-            let rows: Vec<_> = rows.filter(|(value, row)| value.is_some() || entry.has(row)).collect();
-            for (value, row) in &rows {
-                let key = state::key(&run, row);
-                match value {
-                    Some(value) => self.building.put(key, value.clone()),
-                    None => self.building.delete(key),
-                }
-            }
+            self.record_rows(&run, &state, rows);
             if was_open && state.delete_after().is_some() {
                 self.cache.note_closed(&run);
             }
             if is_seen_changed {
                 self.building.put(visible::key(&run), visible::encode(&run, state.list_info()));
             }
-            let seq = self.next_seq;
-            self.cache.update(&run, |entry| {
-                entry.last_seq = seq;
-                for (value, row) in rows {
-                    entry.size(row, value.as_ref().map(Bytes::len));
-                }
-            });
         }
         let come = if state.delete_after().is_some() { Awaited::End } else { Awaited::AnyEvent };
         self.record_events(&run, &changes, come);
@@ -90,6 +74,24 @@ impl Leader {
         self.rearm(&run);
         self.unblock_queries(&run);
         self.publish(news);
+    }
+
+    fn record_rows(&mut self, run: &RunKey, state: &State, rows: BTreeSet<RowKey>) {
+        let prefix = state::prefix(run);
+        self.cache.update(run, |entry| {
+            entry.last_seq = self.next_seq;
+            for row in rows {
+                let value = state.encode_row(&row);
+                let bytes = value.as_ref().map(Bytes::len);
+                match value {
+                    Some(value) => self.building.put(state::key(&prefix, &row), value),
+                    None if entry.has(&row) => self.building.delete(state::key(&prefix, &row)),
+                    // A row that never was, or is gone, needs no delete.
+                    None => continue,
+                }
+                entry.size(row, bytes);
+            }
+        });
     }
 
     /// The events of the decision are one value.

@@ -12,10 +12,9 @@ pub(crate) fn prefix(run: &RunKey) -> Vec<u8> {
     run_prefix(Table::State, run)
 }
 
-pub(crate) fn key(run: &RunKey, row: &RowKey) -> Bytes {
-    let mut key = prefix(run);
-    key.extend(row.to_bytes());
-    key.into()
+/// Of the run with this [`prefix`].
+pub(crate) fn key(prefix: &[u8], row: &RowKey) -> Bytes {
+    [prefix, &row.to_bytes()].concat().into()
 }
 
 /// `rest` is what follows the run's prefix.

@@ -62,7 +62,7 @@ proptest! {
     fn the_store_knows_which_rows_belong_together(run in run(), row in row(), event_id in any::<i64>()) {
         let prefix_of = key::PREFIXES.prefix_of;
         let small = |table| (small::prefix(table, &run.workflow), small::key(table, &run.workflow, 1));
-        let (state, events) = (state::key(&run, &row), event::key(&run, event_id));
+        let (state, events) = (state::key(&state::prefix(&run), &row), event::key(&run, event_id));
         let tables = [(state::prefix(&run), state), (event::prefix(&run), events)];
         for (prefix, key) in tables.into_iter().chain([key::Table::Schedule, key::Table::Batch].map(small)) {
             prop_assert_eq!(prefix_of(&key), Some(&prefix[..]));
@@ -86,7 +86,7 @@ proptest! {
 
     #[test]
     fn a_state_row_comes_back(run in run(), row in row()) {
-        let key = state::key(&run, &row);
+        let key = state::key(&state::prefix(&run), &row);
         prop_assert_eq!(state::row(&key[state::prefix(&run).len()..]), Some(row));
     }
 
