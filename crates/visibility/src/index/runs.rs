@@ -1,7 +1,7 @@
 //! Where the runs of a segment are, to find the one that has changed.
 //!
 //! Every change of a run asks all segments, and nearly all of them have nothing to say. Run ids begin with the time, so
-//! that most can tell from the least and the greatest of theirs; what a change costs then does not follow what is stored.
+//! that most can tell from the least and the greatest of theirs, which leaves one comparison for each segment.
 
 use std::sync::Arc;
 
