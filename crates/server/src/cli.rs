@@ -273,12 +273,15 @@ enum Shard {
 }
 
 fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
+    /// Tasks that a busy thread runs before it looks at sockets and timers, and before a shard that has yielded goes on.
+    /// With tokio's 61, batches are smaller and a workflow costs 4 % more; beyond this nothing is gained.
+    const EVENT_INTERVAL: u32 = 256;
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     // A task that is woken takes its turn instead of running next. So calls that come together go through each stage
     // together, while its code is in the processor's cache.
     #[cfg(tokio_unstable)]
     builder.disable_lifo_slot();
-    builder.enable_all().build()
+    builder.event_interval(EVENT_INTERVAL).enable_all().build()
 }
 
 pub(crate) fn main() -> ExitCode {
