@@ -60,8 +60,8 @@ pub(crate) struct Call {
     pub(crate) state: Arc<State>,
     pub(crate) name: &'static str,
     pub(crate) about: Arc<About>,
-    /// Where operators have set other limits than the node's.
-    pub(crate) tuned: OnceLock<Limits>,
+    /// Where operators have set other limits than the node's. Boxed, since a call is moved from step to step.
+    pub(crate) tuned: OnceLock<Box<Limits>>,
     pub(crate) deadline: Instant,
     /// What the caller allowed, if it said.
     pub(crate) timeout: Option<Duration>,
@@ -74,7 +74,7 @@ pub(crate) struct Call {
 impl Call {
     /// Those of the node, until it is known for which namespace the call is.
     pub(crate) fn limits(&self) -> &Limits {
-        self.tuned.get().unwrap_or(&self.state.config.limits)
+        self.tuned.get().map_or(&self.state.config.limits, Box::as_ref)
     }
 
     /// Counts for a namespace, whatever its state: by name, or else by id. There may be none.
@@ -244,7 +244,7 @@ fn admit(call: &Call, namespace: Arc<Namespace>) -> Result<Arc<Namespace>, Error
     if call.about.namespace.set(Arc::clone(&namespace)).is_ok()
         && let Some(limits) = tuned::limits(&call.state.config.limits, &call.backend().dynamic(), &namespace.name)
     {
-        let _ = call.tuned.set(limits);
+        let _ = call.tuned.set(Box::new(limits));
     }
     check_state(call.name, &namespace)?;
     Ok(namespace)

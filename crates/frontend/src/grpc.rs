@@ -20,6 +20,8 @@ use http_body::{Body, Frame, SizeHint};
 use http_body_util::BodyExt as _;
 use tonic::Status;
 
+use crate::header;
+
 /// Flag and length in front of every message.
 const PREFIX_BYTES: usize = 5;
 
@@ -50,7 +52,7 @@ pub(crate) enum Encoding {
 impl Encoding {
     /// The encoding of the request's message, which a large response uses too.
     pub(crate) fn of_request(headers: &HeaderMap) -> Result<Self, Status> {
-        match headers.get("grpc-encoding").map(HeaderValue::as_bytes) {
+        match headers.get(&header::GRPC_ENCODING).map(HeaderValue::as_bytes) {
             None | Some(b"" | b"identity") => Ok(Self::Identity),
             Some(b"gzip") => Ok(Self::Gzip),
             Some(other) => Err(Status::unimplemented(format!(
@@ -63,7 +65,7 @@ impl Encoding {
 
 /// The caller's deadline as a duration from now; `None` when it has none.
 pub(crate) fn timeout(headers: &HeaderMap) -> Result<Option<Duration>, Status> {
-    let Some(value) = headers.get("grpc-timeout") else { return Ok(None) };
+    let Some(value) = headers.get(&header::GRPC_TIMEOUT) else { return Ok(None) };
     let bytes = value.as_bytes();
     let malformed = || Status::internal(format!("malformed grpc-timeout: {:?}", String::from_utf8_lossy(bytes)));
     let (unit, digits) = bytes.split_last().ok_or_else(malformed)?;
@@ -200,7 +202,7 @@ pub(crate) fn response(message: Bytes, encoding: Encoding) -> Response<ResponseB
     let headers = response.headers_mut();
     headers.insert(http::header::CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
     if encoding == Encoding::Gzip {
-        headers.insert("grpc-encoding", HeaderValue::from_static("gzip"));
+        headers.insert(&header::GRPC_ENCODING, HeaderValue::from_static("gzip"));
     }
     response
 }
@@ -252,7 +254,7 @@ impl Body for ResponseBody {
             Self::Message { done, .. } => {
                 *done = true;
                 let mut trailers = HeaderMap::with_capacity(1);
-                trailers.insert("grpc-status", HeaderValue::from_static("0"));
+                trailers.insert(&header::GRPC_STATUS, HeaderValue::from_static("0"));
                 Poll::Ready(Some(Ok(Frame::trailers(trailers))))
             }
             Self::Tonic(body) => Pin::new(body).poll_frame(ctx),

@@ -21,6 +21,7 @@ mod config;
 mod counted;
 mod grpc;
 mod handlers;
+mod header;
 mod http;
 mod limiter;
 mod ops;

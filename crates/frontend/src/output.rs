@@ -8,7 +8,7 @@
 //! answer before the other tasks, ready as well, had their turn. No time passes by waiting:
 //! the task only goes to the end of the queue, once for each flush.
 
-use std::io::{self, IoSlice};
+use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
@@ -17,8 +17,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// Collected bytes that are written without waiting for a flush.
 const COLLECTED_BYTES_MAX: usize = 64 << 10;
-/// What is at least this large is not worth a copy.
-const DIRECT_BYTES_MIN: usize = 16 << 10;
+/// So much is worth a write of its own. Each frame of a large answer is flushed, and none of them is to wait.
+const ENOUGH_BYTES: usize = 16 << 10;
 
 pub(crate) struct Output<T> {
     io: T,
@@ -44,37 +44,21 @@ impl<T: AsyncWrite + Unpin> Output<T> {
     }
 }
 
+/// Not vectored on purpose: `h2` would flush after each message of 256 bytes, which most tasks are, instead of 1 KiB.
 impl<T: AsyncWrite + Unpin> AsyncWrite for Output<T> {
     fn poll_write(self: Pin<&mut Self>, ctx: &mut Context<'_>, data: &[u8]) -> Poll<io::Result<usize>> {
-        self.poll_write_vectored(ctx, &[IoSlice::new(data)])
-    }
-
-    fn poll_write_vectored(
-        self: Pin<&mut Self>,
-        ctx: &mut Context<'_>,
-        data: &[IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
-        let bytes = data.iter().map(|piece| piece.len()).sum::<usize>();
-        if bytes >= DIRECT_BYTES_MIN || this.collected.len() + bytes > COLLECTED_BYTES_MAX {
+        if this.collected.len() >= COLLECTED_BYTES_MAX {
             ready!(this.poll_write_out(ctx))?;
-            if bytes >= DIRECT_BYTES_MIN {
-                return Pin::new(&mut this.io).poll_write_vectored(ctx, data);
-            }
         }
-        for piece in data {
-            this.collected.extend_from_slice(piece);
-        }
-        Poll::Ready(Ok(bytes))
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        true
+        let taken = data.len().min(COLLECTED_BYTES_MAX - this.collected.len());
+        this.collected.extend_from_slice(&data[..taken]);
+        Poll::Ready(Ok(taken))
     }
 
     fn poll_flush(self: Pin<&mut Self>, ctx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
-        if !this.collected.is_empty() && !this.has_yielded {
+        if (1..ENOUGH_BYTES).contains(&this.collected.len()) && !this.has_yielded {
             this.has_yielded = true;
             ctx.waker().wake_by_ref();
             return Poll::Pending;
@@ -160,6 +144,10 @@ mod tests {
         let (flushed, seen) = tokio::join!(output.flush(), other);
         flushed.unwrap();
         assert_eq!((seen, wire.sizes()), (vec![], vec![3]));
+        output.write_all(&[0; ENOUGH_BYTES]).await.unwrap();
+        let (flushed, seen) = tokio::join!(output.flush(), async { wire.sizes() });
+        flushed.unwrap();
+        assert_eq!(seen, [3, ENOUGH_BYTES], "unless it has enough");
     }
 
     #[tokio::test]
@@ -174,6 +162,29 @@ mod tests {
         }
         output.shutdown().await.unwrap();
         assert_eq!(wire.writes.lock().unwrap().concat(), expected);
+    }
+
+    #[tokio::test]
+    async fn tasks_that_are_ready_together_pass_http2_in_one_write() {
+        const TASKS: usize = 10;
+        const TASK: &[u8] = &[b'x'; 700];
+        let wire = Wire::new(usize::MAX);
+        let (silence, _peer) = tokio::io::duplex(1);
+        let io = Output::new(tokio::io::join(silence, wire.clone()));
+        // Both ends write their frames alike, and this one needs nobody to listen.
+        let (mut sender, connection) = h2::client::handshake(io).await.unwrap();
+        let (_answer, mut stream) =
+            sender.send_request(http::Request::post("http://a/").body(()).unwrap(), false).unwrap();
+        (0..TASKS).for_each(|_| stream.send_data(TASK.into(), false).unwrap());
+        let written = async {
+            while wire.sizes().iter().sum::<usize>() < TASKS * TASK.len() {
+                tokio::task::yield_now().await;
+            }
+        };
+        tokio::select! {
+            ended = connection => panic!("{ended:?}"),
+            () = written => assert_eq!(wire.sizes().len(), 1),
+        }
     }
 
     #[tokio::test]

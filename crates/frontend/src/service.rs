@@ -23,7 +23,7 @@ use crate::grpc::{self, Encoding, ResponseBody};
 use crate::limiter::Limiter;
 use crate::ops::Ops;
 use crate::parting::Parting;
-use crate::{Backend, Config, ServeError, handlers, server};
+use crate::{Backend, Config, ServeError, handlers, header, server};
 
 /// What is kept of the time that a call has, so that the reason for a failure arrives while the caller still
 /// listens. The part, and the most of it.
@@ -171,7 +171,7 @@ impl Service {
         let name = METHODS[method].name;
         let Some(handler) = self.inner.handlers[method] else {
             if !self.inner.missed[method].swap(true, Ordering::Relaxed) {
-                let client = headers.get("client-name").and_then(|name| name.to_str().ok());
+                let client = headers.get(&header::CLIENT_NAME).and_then(|name| name.to_str().ok());
                 tracing::warn!(
                     rpc = name,
                     client,
@@ -182,7 +182,7 @@ impl Service {
         };
         let config = &self.inner.state.config;
         let allowed = timeout.unwrap_or_else(|| patience(name, config)).min(config.call_timeout_max);
-        let client = headers.get("client-name").and_then(|name| name.to_str().ok());
+        let client = headers.get(&header::CLIENT_NAME).and_then(|name| name.to_str().ok());
         let call = Call {
             state: Arc::clone(&self.inner.state),
             name,

@@ -15,11 +15,13 @@ use temporalio_protos::temporal::api::history::v1::history_event::Attributes;
 use temporalio_protos::temporal::api::history::v1::{HistoryEvent, WorkflowExecutionContinuedAsNewEventAttributes};
 use temporalio_protos::temporal::api::workflowservice::v1::GetWorkflowExecutionHistoryResponse;
 
+use crate::header;
+
 const FEATURE: &str = "follows-next-run-id";
 
 /// Whether the client's metadata names the feature.
 pub(crate) fn follows_next_run(headers: &HeaderMap) -> bool {
-    let features = headers.get("supported-features").and_then(|features| features.to_str().ok());
+    let features = headers.get(&header::SUPPORTED_FEATURES).and_then(|features| features.to_str().ok());
     features.is_some_and(|features| features.split(',').any(|feature| feature == FEATURE))
 }
 
