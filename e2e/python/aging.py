@@ -29,6 +29,11 @@ WORK = ["-c", "400", "--verify-max", "0", *WINDOW]
 NAME = ["--name", "bench-0a1b2c3d"]
 # What a new node is given where it needs something to work on.
 FEW = 20_000
+# More runs than the caches of a node hold.
+MANY = 200_000
+QUIET_SECONDS = 3
+QUIET_CORES = 0.1
+SETTLING_SECONDS_MAX = 600
 
 
 def exactly(count: int, scenario: str, in_flight: int = 400) -> list[str]:
@@ -81,7 +86,21 @@ class Full(DevServer):
         written = (self.written() - before) / count / 1e3
         print(f"{title}: {report['per_second']:.0f}/s, {report['server_cpu_ms_each']:.3f} ms of CPU and {written:.1f} KB to the device each")
         self.tell_memory(title)
+        self.settle(title)
         self.tell_disk(title, count)
+
+    def cpu_seconds(self) -> float:
+        user, system = pathlib.Path(f"/proc/{self.process.pid}/stat").read_text().rsplit(")", 1)[1].split()[11:13]
+        return (int(user) + int(system)) / os.sysconf("SC_CLK_TCK")
+
+    def settle(self, title: str) -> None:
+        """Files that are still being merged are a cost of the filling, and not of the load that comes next."""
+        used = [self.cpu_seconds()]
+        while len(used) <= QUIET_SECONDS or used[-1] - used[-1 - QUIET_SECONDS] > QUIET_CORES * QUIET_SECONDS:
+            assert len(used) < SETTLING_SECONDS_MAX, "the node stays busy without a load"
+            time.sleep(1)
+            used.append(self.cpu_seconds())
+        print(f"{title}: quiet after {len(used) - 1} s, and {used[-1] - used[0]:.1f} s of CPU", flush=True)
 
     def restart(self, *environment: str) -> float:
         """Seconds from a kill until workflows with an activity are done, enough to be of all shards."""
@@ -124,7 +143,9 @@ def backlog(node: Full, count: int) -> None:
     node.fill(title, count, left_open(count))
     node.beside_new(f"{title}, another queue", WORK)
     drain = lambda count: [*exactly(count, "drain", 100), *NAME]
-    node.beside_new(f"{title}, taken", drain(count // node.pairs), left_open(FEW), drain(FEW))
+    share = drain(count // node.pairs // 2)
+    node.beside_new(f"{title}, taken beside {MANY:,}", share, left_open(MANY), drain(MANY // 2))
+    node.beside_new(f"{title}, taken beside {FEW:,}", share, left_open(FEW), drain(FEW))
     node.tell_memory(f"{title}, taken")
 
 
