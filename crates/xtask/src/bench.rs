@@ -13,7 +13,7 @@ use crate::shell;
 pub(crate) enum Part {
     /// Beside Restate, and beside the official server if `temporal` is on the path.
     Peers,
-    /// Beside bare calls and bare syncs.
+    /// Beside the floor, which does the least that gets the same load done.
     Limits,
     /// All on one workflow, one task queue or one shard; and one long history.
     Hot,
@@ -39,7 +39,11 @@ pub(crate) fn bench(parts: &[Part], pairs: u32, binary: Option<PathBuf>) -> Resu
                 shell::need("npm", "--version", &["npm"])?;
                 ("peers.py", None)
             }
-            Part::Limits => ("goals.py", None),
+            Part::Limits => {
+                // With the server's package, so that the libraries are those that were built for it.
+                shell::cargo(&["build", "--profile=shipped", "--package=server", "--package=floor", "--bin=floor"])?;
+                ("goals.py", None)
+            }
             Part::Hot => ("hot_spots.py", None),
             Part::Closed => {
                 shell::need("faketime", "--version", &["faketime"])?;
@@ -51,7 +55,7 @@ pub(crate) fn bench(parts: &[Part], pairs: u32, binary: Option<PathBuf>) -> Resu
         };
         let mut python = Command::new("python3");
         python.arg(shell::root().join("e2e/python").join(script)).arg(&binary).arg(pairs.to_string()).args(argument);
-        shell::run(python.current_dir(&charts))?;
+        shell::run(python.current_dir(&charts).env("FLOOR", shell::target().join("shipped/floor")))?;
     }
     Ok(())
 }

@@ -29,6 +29,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
     ("server", BELOW_SERVER),
     ("sim", PRODUCT),
     ("fuzz", PRODUCT),
+    ("floor", &[]),
     ("xtask", &[]),
 ];
 
