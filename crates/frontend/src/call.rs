@@ -35,6 +35,12 @@ const STARTING_MAX: Duration = Duration::from_secs(5);
 
 pub(crate) type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
+/// Makes a future where it stays. `Box::pin` would copy it there with all its room for later steps, which is kilobytes.
+pub(crate) fn boxed<'a, F: Future + Send + 'a>(make: impl FnOnce() -> F) -> BoxFuture<'a, F::Output> {
+    let future = Box::write(Box::new_uninit(), make());
+    Box::into_pin(future)
+}
+
 /// Decodes a request, checks it and answers with an encoded response.
 pub(crate) type Handler = for<'a> fn(Call, &'a HeaderMap, Bytes) -> BoxFuture<'a, Result<Bytes, Error>>;
 

@@ -15,6 +15,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use crate::call::boxed;
 use crate::output::Output;
 use crate::{Config, Service};
 
@@ -112,7 +113,7 @@ impl Connection {
         let handler = hyper::service::service_fn(move |request| {
             let service = service.clone();
             // Boxed, since the connection moves it into a task of its own, and that moves it on.
-            Box::pin(async move { Ok::<_, Infallible>(service.handle(request).await) })
+            boxed(|| async move { Ok::<_, Infallible>(service.handle(request).await) })
         });
         let connection = builder(&config, tasks).serve_connection(TokioIo::new(Output::new(io)), handler);
         tokio::pin!(connection);
