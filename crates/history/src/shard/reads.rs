@@ -229,10 +229,7 @@ impl Leader {
             return Ok(entry.recent.range(from..).cloned().collect());
         }
         let prefix = event::prefix(run);
-        let mut containing = Scan::range(prefix.clone(), key::after_prefix(&event::key(run, event_id)), 1).reversed();
-        containing.limit = 1;
-        let found = self.context.kv.scan(&containing)?;
-        let (start, _) = found.into_iter().next().ok_or_else(|| unreadable(run, "history has a gap"))?;
+        let start = self.key_of_batch_with(run, event_id)?;
         // One more than is used: where a batch ends is where the next begins.
         let rows =
             self.context.kv.scan(&Scan::range(start, event::key(run, recent_first), EVENT_BATCHES_PER_SCAN + 1))?;
@@ -240,12 +237,25 @@ impl Leader {
         for (key, _) in &rows {
             firsts.push(event::first_event_id(&key[prefix.len()..]).ok_or_else(|| unreadable(run, "event key"))?);
         }
+        if firsts.first().is_none_or(|first| *first > event_id) {
+            return Err(unreadable(run, "history has a gap"));
+        }
         let is_cut = rows.len() > EVENT_BATCHES_PER_SCAN;
         if !is_cut {
             firsts.push(recent_first);
         }
         let batches = rows.into_iter().zip(firsts.windows(2));
         Ok(batches.map(|((_, bytes), ids)| EventBatch { first: ids[0], next: ids[1], bytes, seq: 0 }).collect())
+    }
+
+    fn key_of_batch_with(&self, run: &RunKey, event_id: i64) -> Result<Bytes, Fault> {
+        let key = event::key(run, event_id);
+        // Most readers begin at the beginning, which need not be looked for.
+        if event_id == 1 {
+            return Ok(key);
+        }
+        let found = self.context.kv.scan(&Scan::range(event::prefix(run), key::after_prefix(&key), 1).reversed())?;
+        found.into_iter().next().map(|(key, _)| key).ok_or_else(|| unreadable(run, "history has a gap"))
     }
 }
 
