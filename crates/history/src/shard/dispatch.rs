@@ -105,7 +105,10 @@ struct Queue {
     offered: Option<Vec<Place>>,
     /// Until then only starts of its tasks make another offer worth while.
     blocked_until: Option<Instant>,
+    /// Starts of its tasks since matching last refused some.
     freed: usize,
+    /// Matching did not take all of the last offer.
+    was_refused: bool,
     /// Accepted by matching and not started yet, by count.
     out: usize,
     /// Under which load of the partition those were accepted.
@@ -123,6 +126,12 @@ impl Queue {
             && self.offered.is_none()
             && self.blocked_until.is_none()
             && self.cut.is_none()
+    }
+
+    /// What is refused was copied and sent in vain. A partition that was full has room for what was started since, of
+    /// this shard and of others; should it take all, a whole offer follows at once.
+    fn worth_offering(&self) -> usize {
+        if self.was_refused { 2 * self.freed + 1 } else { usize::MAX }
     }
 
     /// Leaves a new task to the PENDING rows if it comes after some that are there only, and says so.
@@ -372,7 +381,8 @@ impl Dispatch {
             }
             return;
         }
-        self.send(key, now, context.config.offer_tasks_max, context);
+        let tasks_max = queue.worth_offering().min(context.config.offer_tasks_max);
+        self.send(key, now, tasks_max, context);
     }
 
     /// Offers up to `tasks_max` of the tasks that wait. None at all is a question.
@@ -465,7 +475,8 @@ impl Dispatch {
             }
         }
         self.wants_more |= queue.wants_more();
-        if accepted == sent.len() && queue.blocked_until.is_none() {
+        queue.was_refused = accepted < sent.len();
+        if !queue.was_refused && queue.blocked_until.is_none() {
             self.ready.insert(key);
             return;
         }

@@ -103,3 +103,23 @@ fn runs_that_are_over_do_not_stay_in_memory() {
         look_at_all(false).await;
     });
 }
+
+#[test]
+fn a_backlog_is_not_sent_again_and_again_to_a_queue_that_is_full() {
+    const TASKS: usize = 1000;
+    World::new().live(async |life| {
+        life.matching.limit(100);
+        for number in 0..TASKS {
+            life.client.start(&format!("w{number}")).await;
+        }
+        let before = life.matching.refused();
+        tokio::time::sleep(Duration::from_secs(10)).await;
+        let idle = life.matching.refused() - before;
+        assert!(idle <= 2 * 100, "{idle} were refused, while two shards asked ten times a second");
+        for _ in 0..TASKS {
+            life.client.poll_workflow(QUEUE).await;
+        }
+        let taking = life.matching.refused() - before - idle;
+        assert!(taking <= 2 * TASKS, "{taking} were refused");
+    });
+}

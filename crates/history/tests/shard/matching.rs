@@ -36,6 +36,7 @@ struct State {
     /// Tasks that a queue takes before it refuses; none is no limit.
     window: Option<usize>,
     offered: usize,
+    refused: usize,
     /// How often everything was lost.
     losses: u64,
     /// Questions that get no answer, since the node is starting.
@@ -99,6 +100,10 @@ impl FakeMatching {
         self.state.lock().unwrap().window = Some(window);
     }
 
+    pub(crate) fn refused(&self) -> usize {
+        self.state.lock().unwrap().refused
+    }
+
     pub(crate) fn offered(&self) -> usize {
         self.state.lock().unwrap().offered
     }
@@ -124,9 +129,11 @@ impl MatchingService for FakeMatching {
                 let queue = state.queues.entry((partition.task_queue, partition.kind)).or_default();
                 let room = window.saturating_sub(queue.len());
                 let accepted = offer.tasks.len().min(room);
+                let refused = offer.tasks.len() - accepted;
                 queue.extend(offer.tasks.into_iter().take(accepted));
                 let credit = u32::try_from(room - accepted).unwrap_or(u32::MAX);
                 state.offered += accepted;
+                state.refused += refused;
                 self.changed.notify_waiters();
                 Response::Offer(OfferTasksResponse { accepted: u32::try_from(accepted).unwrap(), credit, generation })
             }
