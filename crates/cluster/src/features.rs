@@ -32,11 +32,20 @@ pub enum Feature {
     PendingTasks,
     /// Logs whose entries are packed.
     PackedLog,
+    /// Closed runs wait for their removal in a table of their own, apart from timers.
+    RetentionLane,
 }
 
 impl Feature {
-    pub const ALL: [Self; 6] =
-        [Self::Gossip, Self::Schedules, Self::BatchJobs, Self::Archival, Self::PendingTasks, Self::PackedLog];
+    pub const ALL: [Self; 7] = [
+        Self::Gossip,
+        Self::Schedules,
+        Self::BatchJobs,
+        Self::Archival,
+        Self::PendingTasks,
+        Self::PackedLog,
+        Self::RetentionLane,
+    ];
 
     #[must_use]
     pub const fn name(self) -> &'static str {
@@ -47,6 +56,7 @@ impl Feature {
             Self::Archival => "archival",
             Self::PendingTasks => "pending-tasks",
             Self::PackedLog => "packed-log",
+            Self::RetentionLane => "retention-lane",
         }
     }
 }

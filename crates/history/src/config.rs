@@ -27,9 +27,9 @@ pub struct Config {
     pub cache_history_bytes_max: usize,
     /// How far ahead wake-ups are read into memory.
     pub timer_window: Duration,
-    /// Of the node: wake-ups in memory; the window shrinks when there are more.
+    /// Of the node: timers in memory, and as many ends of retention times; the window shrinks when there are more.
     pub timers_max: usize,
-    /// Wake-ups handled before the requests get their turn.
+    /// Wake-ups of each lane that are handled before the requests get their turn.
     pub timers_per_turn_max: usize,
     /// Of the node: tasks that wait in memory for matching; more are found again by a scan.
     pub dispatch_tasks_max: usize,

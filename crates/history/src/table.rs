@@ -1,15 +1,16 @@
 //! History's tables. One file each; a key is `cell (2 bytes BE) | table id (1 byte) | ...`.
 //!
 //! ```text
-//! CURRENT  ns, workflow id                    -> CurrentRun
-//! STATE    ns, workflow id, run id, row key   -> a row of execution::workflow::State
-//! HISTORY  ns, workflow id, run id, event id  -> encoded History (the events of one decision)
-//! TIMER    fire time, ns, workflow id, run id -> empty
-//! PENDING  ns, workflow id, run id            -> empty
-//! VISIBLE  ns, workflow id, run id            -> WorkflowExecutionInfo, for lists
-//! SCHEDULE ns, schedule id, row key           -> a row of execution::schedule::State
-//! BATCH    ns, job id, row key                -> a row of execution::batch::State
-//! EXPIRED  ns, workflow id, run id            -> empty
+//! CURRENT   ns, workflow id                    -> CurrentRun
+//! STATE     ns, workflow id, run id, row key   -> a row of execution::workflow::State
+//! HISTORY   ns, workflow id, run id, event id  -> encoded History (the events of one decision)
+//! TIMER     fire time, ns, workflow id, run id -> empty
+//! PENDING   ns, workflow id, run id            -> empty
+//! VISIBLE   ns, workflow id, run id            -> WorkflowExecutionInfo, for lists
+//! SCHEDULE  ns, schedule id, row key           -> a row of execution::schedule::State
+//! BATCH     ns, job id, row key                -> a row of execution::batch::State
+//! EXPIRED   ns, workflow id, run id            -> empty
+//! RETENTION fire time, ns, workflow id, run id -> empty
 //! ```
 //!
 //! In TIMER, PENDING and VISIBLE a schedule or a batch job is a run of its id, see [`crate::run::Kind`].

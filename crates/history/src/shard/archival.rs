@@ -92,8 +92,9 @@ impl Leader {
         }
         self.building.put(expired::key(run), Bytes::new());
         // The row is its wake-up from now on.
-        let deadline = self.state(run).deadline();
-        self.cache.update(run, |entry| entry.armed = deadline);
+        let state = self.state(run);
+        let wake_up = state.deadline().map(|at| self.lane_of(state).at(at));
+        self.cache.update(run, |entry| entry.armed = wake_up);
         let seq = self.next_seq;
         self.archival.push(seq, run.clone());
         Ok(())

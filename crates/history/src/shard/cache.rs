@@ -13,6 +13,7 @@ use execution::workflow::{RowKey, State};
 
 use crate::Config;
 use crate::run::{RunKey, WorkflowKey};
+use crate::table::timer::WakeUp;
 
 /// Entries looked at in one eviction, unless more have come since the last: a cache full of pinned runs costs little,
 /// and none is filled faster than it is emptied.
@@ -59,7 +60,7 @@ pub(super) struct Entry {
     row_bytes: BTreeMap<RowKey, usize>,
     rows_bytes: usize,
     /// The durable wake-up written by this term.
-    pub(super) armed: Option<Timestamp>,
+    pub(super) armed: Option<WakeUp>,
     pub(super) soft_armed: Option<Timestamp>,
     pub(super) pending: PendingRow,
     pub(super) is_quarantined: bool,

@@ -20,7 +20,8 @@ use super::waiting::Found;
 use crate::error;
 use crate::run::{RunKey, WorkflowKey};
 use crate::table::key::Table;
-use crate::table::{pending, small, timer, visible};
+use crate::table::timer::Lane;
+use crate::table::{pending, small, visible};
 
 /// Executions of a kind in memory. One that acts each minute is worth keeping, a thousand more are not.
 const CACHED_MAX: usize = 1000;
@@ -158,7 +159,6 @@ impl Leader {
                 return Err(Error::Internal("a wake-up that is due does nothing".into()).into());
             }
         }
-        self.building.delete(timer::key(due.at, &due.run));
         Ok(())
     }
 
@@ -198,12 +198,10 @@ impl Leader {
         }
         if before.wake_time() != state.wake_time() {
             if let Some(at) = before.wake_time() {
-                self.building.delete(timer::key(at, &run));
-                self.timers.disarm(at, &run);
+                self.disarm(Lane::Timer.at(at), &run);
             }
             if let Some(at) = state.wake_time() {
-                self.building.put(timer::key(at, &run), Bytes::new());
-                self.timers.arm(at, &run, self.next_seq);
+                self.arm(Lane::Timer.at(at), &run);
             }
         }
         let (errands_before, errands) = (before.wanted_errands(), state.wanted_errands());

@@ -43,6 +43,7 @@ use super::update::{UpdateNews, Updates};
 use super::waiting::{Aim, Search};
 use crate::error;
 use crate::run::RunKey;
+use crate::table::timer::Lane;
 
 /// The clock is looked at again at least this often, so that a jump of it is noticed.
 const SLEEP_MAX: std::time::Duration = std::time::Duration::from_secs(1);
@@ -100,7 +101,7 @@ impl From<TimerError> for Stop {
     fn from(error: TimerError) -> Self {
         match error {
             TimerError::Store(error) => Self::Store(error),
-            TimerError::Key => Self::Corrupt("a key of the TIMER table"),
+            TimerError::Key => Self::Corrupt("a key of the TIMER or the RETENTION table"),
         }
     }
 }
@@ -391,7 +392,8 @@ impl Leader {
             let now = self.read_clock();
             has_more |= self.timers.scan_slice(&*self.context.kv, now)?;
             has_more |= self.scan_pending()?;
-            has_more |= self.fire_due()?;
+            has_more |= self.fire_due(Lane::Timer)?;
+            has_more |= self.fire_due(Lane::Retention)?;
             self.send_errands()?;
             has_more |= self.reclaim()?;
             has_more |= self.archive()?;

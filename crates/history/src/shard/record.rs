@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use base::Timestamp;
 use bytes::Bytes;
 use cluster::Feature;
 use execution::workflow::{Change, RowKey, State};
@@ -15,7 +14,7 @@ use super::leader::{Fault, Leader};
 use super::readers::Awaited;
 use crate::heat;
 use crate::run::RunKey;
-use crate::table::{current, event, expired, pending, state, timer, visible};
+use crate::table::{current, event, expired, pending, state, visible};
 use crate::wire;
 
 impl Leader {
@@ -145,42 +144,6 @@ impl Leader {
         }
     }
 
-    /// Sees to it that the run is woken in time. An early wake-up may stay, it only costs
-    /// a look; once the run is closed that look is spared.
-    pub(super) fn rearm(&mut self, run: &RunKey) {
-        let Some(entry) = self.cache.get(run) else { return };
-        let Some(state) = &entry.state else { return };
-        let (armed, soft_armed) = (entry.armed, entry.soft_armed);
-        let wanted = state.deadline();
-        let soft_wanted = state.soft_deadline();
-        let is_closed = state.delete_after().is_some();
-        if soft_wanted != soft_armed {
-            if let Some(at) = soft_armed {
-                self.timers.disarm_soft(at, run);
-            }
-            if let Some(at) = soft_wanted {
-                self.timers.arm_soft(at, run);
-            }
-            self.cache.update(run, |entry| entry.soft_armed = soft_wanted);
-        }
-        let Some(wanted) = wanted else { return };
-        let is_served = armed.is_some_and(|armed| if is_closed { armed == wanted } else { armed <= wanted });
-        if is_served {
-            return;
-        }
-        if let Some(armed) = armed {
-            self.building.delete(timer::key(armed, run));
-            self.timers.disarm(armed, run);
-        }
-        self.building.put(timer::key(wanted, run), Bytes::new());
-        self.timers.arm(wanted, run, self.next_seq);
-        let seq = self.next_seq;
-        self.cache.update(run, |entry| {
-            entry.armed = Some(wanted);
-            entry.last_seq = seq;
-        });
-    }
-
     /// Queries that waited for a workflow task go on without one when none is left.
     fn unblock_queries(&mut self, run: &RunKey) {
         let has_task = self
@@ -211,7 +174,7 @@ impl Leader {
         if self.context.config.archives.default_uri().is_some() {
             self.building.delete(expired::key(run));
         }
-        self.disarm(run);
+        self.disarm_all(run);
         self.building.deletions += 1;
         let mut gone = Entry::new(None);
         gone.last_seq = self.next_seq;
@@ -222,30 +185,11 @@ impl Leader {
         self.updates.remove(run);
         Ok(())
     }
-}
 
-impl Leader {
     /// For those who watch; a namespace that is gone has none.
     pub(super) fn namespace_name(&self, run: &RunKey) -> String {
         let namespace = self.context.namespaces.by_id(run.workflow.namespace_id.as_str());
         namespace.map_or_else(|| metrics::UNKNOWN.to_owned(), |namespace| namespace.name.clone())
-    }
-
-    /// Its wake-up would find nothing. One that was written by an earlier term and is not
-    /// where the state says goes when its time comes.
-    fn disarm(&mut self, run: &RunKey) {
-        let Some(entry) = self.cache.get(run) else { return };
-        let state = entry.state.as_ref();
-        let stated = state.and_then(|state| [state.deadline(), state.delete_after()].into_iter().flatten().min());
-        let times: BTreeSet<Timestamp> = [entry.armed, stated].into_iter().flatten().collect();
-        let soft = entry.soft_armed;
-        for at in times {
-            self.building.delete(timer::key(at, run));
-            self.timers.disarm(at, run);
-        }
-        if let Some(at) = soft {
-            self.timers.disarm_soft(at, run);
-        }
     }
 }
 

@@ -30,6 +30,7 @@ use super::leader::{Fault, Leader};
 use super::reads::decode;
 use super::requests::{Caller, named};
 use crate::run::{RunKey, WorkflowKey};
+use crate::table::timer::Lane;
 use crate::table::{event, timer};
 use crate::wire;
 
@@ -234,7 +235,7 @@ impl Leader {
         let Resetting { mut new, batches, .. } = resetting;
         let run = new.run.clone();
         self.cache.insert(run.clone(), Entry::new(None));
-        let orphaned = timer::key(self.read_clock() + ORPHANED_AFTER, &run);
+        let orphaned = timer::key(Lane::Timer.at(self.read_clock() + ORPHANED_AFTER), &run);
         let is_long =
             batches.iter().map(|batch| batch.bytes.len()).sum::<usize>() >= self.context.config.batch_bytes_max;
         if is_long {

@@ -1,96 +1,55 @@
-//! Wake-ups: the near window of the TIMER rows, and the soft deadlines of cached runs.
-//!
-//! Every row that fires up to `horizon` is in memory. Before the horizon comes near, a pass
-//! over the rows moves it on; when there are too many, it is pulled back instead. Rows
-//! written by batches that are not applied yet are remembered until a pass can see them.
-//! A pass reads only the cells in which something may come near.
+//! Wake-ups: the near rows of each [`Lane`], and the soft deadlines of cached runs.
 
 mod quiet;
+mod window;
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use base::{Cell, CellRange, Planted, Timestamp};
-use storage::{Kv, KvError, Scan};
+use base::{CellRange, Timestamp};
+use storage::{Kv, KvError};
 
-use self::quiet::Quiet;
+use self::window::Window;
 use crate::run::RunKey;
-use crate::table::scan::CellScan;
-use crate::table::timer;
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Kind {
-    /// Has a TIMER row.
-    Durable,
-    /// Of state that only the leader has.
-    Soft,
-}
+use crate::table::timer::{Lane, WakeUp};
 
 /// A wake-up whose time has come.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Due {
     pub(super) at: Timestamp,
     pub(super) run: RunKey,
-    pub(super) kind: Kind,
+    /// None: it is of state that only the leader has.
+    pub(super) row: Option<WakeUp>,
 }
 
 #[derive(Clone, Debug, thiserror::Error)]
 pub(super) enum TimerError {
     #[error(transparent)]
     Store(#[from] KvError),
-    #[error("a key of the TIMER table does not decode")]
+    #[error("the key of a wake-up does not decode")]
     Key,
 }
 
-struct Pass {
-    scan: CellScan,
-    target: Timestamp,
-}
-
 pub(super) struct Timers {
-    cells: CellRange,
-    window: Duration,
-    entries_max: usize,
-    durable: BTreeSet<(Timestamp, RunKey)>,
+    timer: Window,
+    retention: Window,
     soft: BTreeSet<(Timestamp, RunKey)>,
-    horizon: Timestamp,
-    pass: Option<Pass>,
-    unapplied: VecDeque<(u64, Timestamp, RunKey)>,
-    quiet: Quiet,
-    /// The last proposal that wrote a row.
-    armed_seq: u64,
 }
 
 impl Timers {
-    /// Knows nothing yet: the first pass starts at the first [`Timers::scan_slice`].
+    /// Knows nothing before the first [`Timers::scan_slice`]. `entries_max` is for each lane.
     pub(super) fn new(cells: CellRange, window: Duration, entries_max: usize) -> Self {
-        Self {
-            cells,
-            window,
-            entries_max,
-            durable: BTreeSet::new(),
-            soft: BTreeSet::new(),
-            horizon: Timestamp::ZERO,
-            pass: None,
-            unapplied: VecDeque::new(),
-            quiet: Quiet::new(cells),
-            armed_seq: 0,
-        }
+        let of = |lane| Window::new(lane, cells, window, entries_max);
+        Self { timer: of(Lane::Timer), retention: of(Lane::Retention), soft: BTreeSet::new() }
     }
 
     /// A row was written by proposal `seq`.
-    pub(super) fn arm(&mut self, at: Timestamp, run: &RunKey, seq: u64) {
-        self.armed_seq = seq;
-        if at <= self.reach() {
-            self.insert(at, run.clone());
-        } else {
-            self.unapplied.push_back((seq, at, run.clone()));
-            self.quiet.note(run.workflow.cell, at, seq);
-        }
+    pub(super) fn arm(&mut self, wake_up: WakeUp, run: &RunKey, seq: u64) {
+        self.window(wake_up.lane).arm(wake_up.at, run, seq);
     }
 
-    pub(super) fn disarm(&mut self, at: Timestamp, run: &RunKey) {
-        self.durable.remove(&(at, run.clone()));
+    pub(super) fn disarm(&mut self, wake_up: WakeUp, run: &RunKey) {
+        self.window(wake_up.lane).disarm(wake_up.at, run);
     }
 
     pub(super) fn arm_soft(&mut self, at: Timestamp, run: &RunKey) {
@@ -107,215 +66,33 @@ impl Timers {
     }
 
     pub(super) fn applied(&mut self, applied_seq: u64) {
-        self.quiet.applied(applied_seq);
-        while self.unapplied.front().is_some_and(|(seq, ..)| *seq <= applied_seq) && self.pass.is_none() {
-            self.unapplied.pop_front();
-        }
+        self.timer.applied(applied_seq);
+        self.retention.applied(applied_seq);
     }
 
-    /// Reads a slice of rows, if the horizon has to move. Says whether there is more.
+    /// Reads a slice of the rows that come near, those of timers first. Says whether there is more.
     pub(super) fn scan_slice(&mut self, kv: &dyn Kv, now: Timestamp) -> Result<bool, TimerError> {
-        if Planted::ForgetTimers.is_on() {
-            self.horizon = now + self.window;
-            return Ok(false);
-        }
-        if self.pass.is_none() {
-            if now + self.window / 2 < self.horizon || self.durable.len() > self.entries_max / 2 {
-                return Ok(false);
-            }
-            self.start_pass(now + self.window);
-        }
-        let Some(pass) = &mut self.pass else { return Ok(false) };
-        let target = pass.target;
-        let end = target + Duration::from_nanos(1);
-        let rows = pass.scan.slice_of_some::<TimerError>(kv, |cell| {
-            if self.quiet.until(cell) > target {
-                return Ok(None);
-            }
-            self.quiet.learn(cell, first_of(kv, cell)?);
-            Ok(Some((timer::bound(cell, Timestamp::ZERO), timer::bound(cell, end))))
-        })?;
-        let is_done = pass.scan.is_done();
-        for (key, _) in rows {
-            let (at, run) = timer::decode(&key).ok_or(TimerError::Key)?;
-            if at <= self.reach() {
-                self.insert(at, run);
-            }
-        }
-        if is_done && let Some(pass) = self.pass.take() {
-            self.horizon = pass.target;
-        }
-        Ok(!is_done)
+        Ok(self.timer.scan_slice(kv, now)? || self.retention.scan_slice(kv, now)?)
     }
 
-    /// The first wake-up that is due.
-    pub(super) fn pop_due(&mut self, now: Timestamp) -> Option<Due> {
-        for (set, kind) in [(&mut self.soft, Kind::Soft), (&mut self.durable, Kind::Durable)] {
-            if set.first().is_some_and(|(at, _)| *at <= now) {
-                let (at, run) = set.pop_first()?;
-                if kind == Kind::Durable {
-                    // If it has no effect its row stays, for the next pass.
-                    self.quiet.note(run.workflow.cell, at, self.armed_seq);
-                }
-                return Some(Due { at, run, kind });
-            }
+    /// The first wake-up of the lane that is due. Soft ones are timers.
+    pub(super) fn pop_due(&mut self, lane: Lane, now: Timestamp) -> Option<Due> {
+        if lane == Lane::Timer && self.soft.first().is_some_and(|(at, _)| *at <= now) {
+            return self.soft.pop_first().map(|(at, run)| Due { at, run, row: None });
         }
-        None
+        self.window(lane).pop_due(now).map(|(at, run)| Due { at, run, row: Some(lane.at(at)) })
     }
 
     /// When something is due, or the next pass.
     pub(super) fn next_wake(&self) -> Timestamp {
-        let pass = Timestamp::from_nanos(self.horizon.as_nanos()) - self.window / 2;
-        let due = [&self.durable, &self.soft].into_iter().filter_map(|set| set.first().map(|(at, _)| *at)).min();
-        if self.durable.len() > self.entries_max / 2 {
-            due.unwrap_or(pass)
-        } else {
-            due.map_or(pass, |at| at.min(pass))
+        let soft = self.soft.first().map_or(Timestamp::MAX, |(at, _)| *at);
+        soft.min(self.timer.next_wake()).min(self.retention.next_wake())
+    }
+
+    fn window(&mut self, lane: Lane) -> &mut Window {
+        match lane {
+            Lane::Timer => &mut self.timer,
+            Lane::Retention => &mut self.retention,
         }
-    }
-
-    fn start_pass(&mut self, target: Timestamp) {
-        self.pass = Some(Pass { scan: CellScan::new(self.cells), target });
-        let near: Vec<_> = self.unapplied.iter().filter(|(_, at, _)| *at <= target).cloned().collect();
-        for (_, at, run) in near {
-            self.insert(at, run);
-        }
-    }
-
-    /// Up to where rows are kept in memory.
-    fn reach(&self) -> Timestamp {
-        self.pass.as_ref().map_or(self.horizon, |pass| pass.target)
-    }
-
-    fn insert(&mut self, at: Timestamp, run: RunKey) {
-        self.durable.insert((at, run));
-        if self.durable.len() <= self.entries_max {
-            return;
-        }
-        // The furthest goes; its row brings it back once there is room.
-        if let Some((at, run)) = self.durable.pop_last() {
-            self.quiet.note(run.workflow.cell, at, self.armed_seq);
-            let limit = at - Duration::from_nanos(1);
-            self.horizon = self.horizon.min(limit);
-            if let Some(pass) = &mut self.pass {
-                pass.target = pass.target.min(limit);
-            }
-        }
-    }
-}
-
-/// When the first row of the cell fires.
-fn first_of(kv: &dyn Kv, cell: Cell) -> Result<Timestamp, TimerError> {
-    let rows = kv.scan(&Scan::range(timer::bound(cell, Timestamp::ZERO), timer::bound(cell, Timestamp::MAX), 1))?;
-    let Some((key, _)) = rows.first() else { return Ok(Timestamp::MAX) };
-    timer::decode(key).map(|(at, _)| at).ok_or(TimerError::Key)
-}
-
-#[cfg(test)]
-mod tests {
-    use bytes::Bytes;
-    use storage::{Batch, MemoryKv};
-
-    use super::*;
-    use crate::run::WorkflowKey;
-
-    const ALL: CellRange = CellRange { start: 0, end: base::CELLS };
-
-    fn seconds(seconds: u64) -> Timestamp {
-        Timestamp::from_millis(seconds * 1000)
-    }
-
-    fn run(number: u64) -> RunKey {
-        WorkflowKey::new("ns", &number.to_string()).run("run")
-    }
-
-    fn store(kv: &MemoryKv, rows: impl Iterator<Item = (Timestamp, RunKey)>) {
-        let mut batch = Batch::default();
-        for (at, run) in rows {
-            batch.put(timer::key(at, &run), Bytes::new());
-        }
-        kv.write(batch).unwrap();
-    }
-
-    /// Runs the clock to `until` and returns what fired, removing its rows.
-    fn run_to(timers: &mut Timers, kv: &MemoryKv, from: u64, until: u64) -> Vec<(u64, RunKey)> {
-        let mut fired = Vec::new();
-        for second in from..=until {
-            let now = seconds(second);
-            loop {
-                let more = timers.scan_slice(kv, now).unwrap();
-                while let Some(due) = timers.pop_due(now) {
-                    assert!(due.at <= now);
-                    let mut batch = Batch::default();
-                    batch.delete(timer::key(due.at, &due.run));
-                    kv.write(batch).unwrap();
-                    fired.push((second, due.run));
-                }
-                if !more {
-                    break;
-                }
-            }
-        }
-        fired
-    }
-
-    #[test]
-    fn rows_fire_in_their_second_however_many_and_however_far() {
-        let kv = MemoryKv::new();
-        store(&kv, (0..500).map(|number| (seconds(number), run(number))));
-        let mut timers = Timers::new(ALL, Duration::from_secs(60), 50);
-        let fired = run_to(&mut timers, &kv, 0, 500);
-        assert_eq!(fired, (0..500).map(|number| (number, run(number))).collect::<Vec<_>>());
-    }
-
-    #[test]
-    fn a_far_row_that_is_not_applied_yet_is_not_lost() {
-        let kv = MemoryKv::new();
-        let mut timers = Timers::new(ALL, Duration::from_secs(60), 50);
-        assert_eq!(run_to(&mut timers, &kv, 0, 10), []);
-        timers.arm(seconds(100), &run(1), 7);
-        timers.applied(6);
-        // The row never shows up in the store: only memory can know of it.
-        assert_eq!(run_to(&mut timers, &kv, 11, 100), [(100, run(1))]);
-    }
-
-    #[test]
-    fn a_row_that_a_pass_came_too_early_for_is_found_by_a_later_one() {
-        // Beyond the window, and within it without room.
-        for (at, entries_max) in [(200, 50), (55, 2)] {
-            let kv = MemoryKv::new();
-            // So that the cell is not passed over as unused.
-            store(&kv, [(seconds(9000), run(1))].into_iter());
-            let mut timers = Timers::new(ALL, Duration::from_secs(60), entries_max);
-            assert_eq!(run_to(&mut timers, &kv, 0, 0), []);
-            for at in [5, 6, at] {
-                timers.arm(seconds(at), &run(1), 7);
-            }
-            assert_eq!(run_to(&mut timers, &kv, 1, 40), [(5, run(1)), (6, run(1))]);
-            store(&kv, [(seconds(at), run(1))].into_iter());
-            timers.applied(7);
-            assert_eq!(run_to(&mut timers, &kv, 41, 300), [(at, run(1))]);
-        }
-    }
-
-    #[test]
-    fn a_row_that_stays_when_it_is_due_comes_again() {
-        let kv = MemoryKv::new();
-        store(&kv, [(seconds(9000), run(1))].into_iter());
-        let mut timers = Timers::new(ALL, Duration::from_secs(60), 50);
-        assert_eq!(run_to(&mut timers, &kv, 0, 0), []);
-        timers.arm(seconds(5), &run(1), 1);
-        store(&kv, [(seconds(5), run(1))].into_iter());
-        timers.applied(1);
-        assert!(timers.pop_due(seconds(5)).is_some());
-        assert_eq!(run_to(&mut timers, &kv, 6, 100), [(30, run(1))]);
-    }
-
-    #[test]
-    fn rows_of_the_past_fire_at_once_after_a_start() {
-        let kv = MemoryKv::new();
-        store(&kv, (1..40).map(|number| (seconds(number), run(number))));
-        let mut timers = Timers::new(ALL, Duration::from_secs(60), 1000);
-        assert_eq!(run_to(&mut timers, &kv, 1000, 1000).len(), 39);
     }
 }

@@ -1,18 +1,89 @@
-//! Wake-ups whose time has come.
+//! When a run is woken, and what is done then.
+
+use std::collections::BTreeSet;
 
 use base::Timestamp;
-use execution::workflow::Command;
+use bytes::Bytes;
+use cluster::Feature;
+use execution::workflow::{Command, State};
 use execution::{batch, schedule};
 
 use super::count;
 use super::leader::{Fault, Leader, Stop};
-use super::timers::{self, Due};
+use super::timers::Due;
 use crate::run::{Kind, RunKey};
-use crate::table::{event, timer};
+use crate::table::event;
+use crate::table::timer::{self, Lane, WakeUp};
 
 impl Leader {
+    /// Sees to it that the run is woken in time. An early wake-up may stay, it only costs
+    /// a look; once the run is closed that look is spared.
+    pub(super) fn rearm(&mut self, run: &RunKey) {
+        let Some(entry) = self.cache.get(run) else { return };
+        let Some(state) = &entry.state else { return };
+        let (armed, soft_armed) = (entry.armed, entry.soft_armed);
+        let wanted = state.deadline().map(|at| self.lane_of(state).at(at));
+        let soft_wanted = state.soft_deadline();
+        let is_closed = state.delete_after().is_some();
+        if soft_wanted != soft_armed {
+            if let Some(at) = soft_armed {
+                self.timers.disarm_soft(at, run);
+            }
+            if let Some(at) = soft_wanted {
+                self.timers.arm_soft(at, run);
+            }
+            self.cache.update(run, |entry| entry.soft_armed = soft_wanted);
+        }
+        let Some(wanted) = wanted else { return };
+        let is_served =
+            armed.is_some_and(|armed| if is_closed { armed.at == wanted.at } else { armed.at <= wanted.at });
+        if is_served {
+            return;
+        }
+        if let Some(armed) = armed {
+            self.disarm(armed, run);
+        }
+        self.arm(wanted, run);
+        let seq = self.next_seq;
+        self.cache.update(run, |entry| {
+            entry.armed = Some(wanted);
+            entry.last_seq = seq;
+        });
+    }
+
+    /// Its wake-up would find nothing. One that was written by an earlier term and is not
+    /// where the state says goes when its time comes.
+    pub(super) fn disarm_all(&mut self, run: &RunKey) {
+        let Some(entry) = self.cache.get(run) else { return };
+        let state = entry.state.as_ref();
+        let stated = state.and_then(|state| Some(self.lane_of(state).at(state.deadline().or(state.delete_after())?)));
+        let rows: BTreeSet<WakeUp> = [entry.armed, stated].into_iter().flatten().collect();
+        let soft = entry.soft_armed;
+        for wake_up in rows {
+            self.disarm(wake_up, run);
+        }
+        if let Some(at) = soft {
+            self.timers.disarm_soft(at, run);
+        }
+    }
+
+    pub(super) fn arm(&mut self, wake_up: WakeUp, run: &RunKey) {
+        self.building.put(timer::key(wake_up, run), Bytes::new());
+        self.timers.arm(wake_up, run, self.next_seq);
+    }
+
+    pub(super) fn disarm(&mut self, wake_up: WakeUp, run: &RunKey) {
+        self.building.delete(timer::key(wake_up, run));
+        self.timers.disarm(wake_up, run);
+    }
+
+    pub(super) fn lane_of(&self, state: &State) -> Lane {
+        let is_retained = state.delete_after().is_some() && self.context.namespaces.has_feature(Feature::RetentionLane);
+        if is_retained { Lane::Retention } else { Lane::Timer }
+    }
+
     /// Handles a bounded number of due wake-ups. Says whether there may be more.
-    pub(super) fn fire_due(&mut self) -> Result<bool, Stop> {
+    pub(super) fn fire_due(&mut self, lane: Lane) -> Result<bool, Stop> {
         for _ in 0..self.context.config.timers_per_turn_max {
             let is_full = self.building.bytes >= self.context.config.batch_bytes_max
                 || self.building.deletions >= self.context.config.deletions_per_batch_max;
@@ -20,7 +91,7 @@ impl Leader {
                 return Ok(true);
             }
             let now = self.read_clock();
-            let Some(due) = self.timers.pop_due(now) else { return Ok(false) };
+            let Some(due) = self.timers.pop_due(lane, now) else { return Ok(false) };
             metrics::TASK_REQUESTS.add(["TimerActiveTask", count::TIMER], 1);
             metrics::TASK_LATENCY_QUEUE.record(["TimerActiveTask", count::TIMER], now.since(due.at));
             self.begin();
@@ -38,34 +109,36 @@ impl Leader {
 
     /// Does what is due for the run, and arms its next wake-up.
     fn fire(&mut self, due: &Due, now: Timestamp) -> Result<(), Fault> {
-        let run = &due.run;
-        match run.kind() {
-            Kind::Schedule => return self.wake_kind::<schedule::State>(due, schedule::Command::Wake),
-            Kind::Batch => return self.wake_kind::<batch::State>(due, batch::Command::Wake),
-            Kind::Workflow => {}
+        match due.run.kind() {
+            Kind::Schedule => self.wake_kind::<schedule::State>(due, schedule::Command::Wake)?,
+            Kind::Batch => self.wake_kind::<batch::State>(due, batch::Command::Wake)?,
+            Kind::Workflow => self.wake_workflow(due, now)?,
         }
-        if self.load(run)? {
-            self.cache.update(run, |entry| {
-                let armed = if due.kind == timers::Kind::Durable { &mut entry.armed } else { &mut entry.soft_armed };
-                if *armed == Some(due.at) {
-                    *armed = None;
-                }
-            });
-            let state = self.state(run);
-            let deadlines = [state.deadline(), state.soft_deadline()];
-            if state.removable_after().is_some_and(|at| at <= now) {
-                self.expire(run)?;
-            } else if deadlines.into_iter().flatten().any(|at| at <= now) {
-                self.fire_timers(run, now)?;
-            }
-            self.rearm(run);
-        } else {
+        if let Some(row) = due.row {
+            self.building.delete(timer::key(row, &due.run));
+        }
+        Ok(())
+    }
+
+    fn wake_workflow(&mut self, due: &Due, now: Timestamp) -> Result<(), Fault> {
+        let run = &due.run;
+        if !self.load(run)? {
             // Of a reset that was never finished, see the module `reset`.
             self.building.delete_prefix(event::prefix(run));
+            return Ok(());
         }
-        if due.kind == timers::Kind::Durable {
-            self.building.delete(timer::key(due.at, run));
+        self.cache.update(run, |entry| match due.row {
+            Some(row) => entry.armed = entry.armed.filter(|armed| *armed != row),
+            None => entry.soft_armed = entry.soft_armed.filter(|at| *at != due.at),
+        });
+        let state = self.state(run);
+        let deadlines = [state.deadline(), state.soft_deadline()];
+        if state.removable_after().is_some_and(|at| at <= now) {
+            self.expire(run)?;
+        } else if deadlines.into_iter().flatten().any(|at| at <= now) {
+            self.fire_timers(run, now)?;
         }
+        self.rearm(run);
         Ok(())
     }
 

@@ -22,6 +22,7 @@ pub(crate) enum Table {
     Schedule = 7,
     Batch = 8,
     Expired = 9,
+    Retention = 10,
 }
 
 const UUID: u8 = 1;

@@ -5,6 +5,7 @@ use execution::workflow::{ActivityTaskRef, RowKey, Task, WorkflowTaskRef};
 use proptest::prelude::*;
 use temporalio_protos::temporal::api::common::v1::Priority;
 
+use super::timer::Lane;
 use super::{current, event, key, pending, small, state, timer};
 use crate::run::{RunKey, WorkflowKey};
 
@@ -98,12 +99,13 @@ proptest! {
     }
 
     #[test]
-    fn timers_sort_by_time(a in run(), b in run(), time_a: u64, time_b: u64) {
+    fn timers_sort_by_time(a in run(), b in run(), time_a: u64, time_b: u64, is_timer: bool) {
+        let lane = if is_timer { Lane::Timer } else { Lane::Retention };
         let (time_a, time_b) = (Timestamp::from_nanos(time_a), Timestamp::from_nanos(time_b));
-        let key_a = timer::key(time_a, &a);
-        prop_assert_eq!(timer::decode(&key_a), Some((time_a, a.clone())));
+        let key_a = timer::key(lane.at(time_a), &a);
+        prop_assert_eq!(timer::decode(lane, &key_a), Some((time_a, a.clone())));
         if a.workflow.cell == b.workflow.cell && time_a != time_b {
-            prop_assert_eq!(time_a.cmp(&time_b), key_a.cmp(&timer::key(time_b, &b)));
+            prop_assert_eq!(time_a.cmp(&time_b), key_a.cmp(&timer::key(lane.at(time_b), &b)));
         }
     }
 
@@ -127,6 +129,6 @@ proptest! {
 
     #[test]
     fn garbage_is_no_key(bytes: Vec<u8>) {
-        let _ = (timer::decode(&bytes), pending::decode(&bytes), state::row(&bytes));
+        let _ = (timer::decode(Lane::Timer, &bytes), pending::decode(&bytes), state::row(&bytes));
     }
 }

@@ -1,4 +1,4 @@
-//! Table TIMER: `cell | 4 | fire time (nanoseconds) | ns | workflow id | run id -> empty`.
+//! Tables TIMER and RETENTION: `cell | 4 or 10 | fire time (nanoseconds) | ns | workflow id | run id -> empty`.
 //!
 //! A row is a wake-up: at its time the run is asked what is due. A row that fires too early
 //! for the run is replaced by a later one, so moving a deadline back costs no write.
@@ -9,21 +9,50 @@ use bytes::Bytes;
 use super::key::{Table, header, put_run, split, take_run, take_u64};
 use crate::run::RunKey;
 
-pub(crate) fn key(fire_at: Timestamp, run: &RunKey) -> Bytes {
-    let mut key = bound(run.workflow.cell, fire_at);
+/// Wake-ups of one lane fire in the order of their times, and never wait for those of the other. What is done for a
+/// run does not depend on the lane that woke it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum Lane {
+    Timer,
+    /// Of closed runs. After an outage millions may be overdue, and nobody waits for them.
+    Retention,
+}
+
+/// Which row of a run.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) struct WakeUp {
+    pub(crate) lane: Lane,
+    pub(crate) at: Timestamp,
+}
+
+impl Lane {
+    pub(crate) fn at(self, at: Timestamp) -> WakeUp {
+        WakeUp { lane: self, at }
+    }
+
+    fn table(self) -> Table {
+        match self {
+            Self::Timer => Table::Timer,
+            Self::Retention => Table::Retention,
+        }
+    }
+}
+
+pub(crate) fn key(wake_up: WakeUp, run: &RunKey) -> Bytes {
+    let mut key = bound(run.workflow.cell, wake_up);
     put_run(&mut key, run);
     key.into()
 }
 
-/// Before every row of the cell that fires at or after `fire_at`.
-pub(crate) fn bound(cell: Cell, fire_at: Timestamp) -> Vec<u8> {
-    let mut key = header(cell, Table::Timer);
-    key.extend(fire_at.as_nanos().to_be_bytes());
+/// Before every row of the cell and the lane that fires then or later.
+pub(crate) fn bound(cell: Cell, WakeUp { lane, at }: WakeUp) -> Vec<u8> {
+    let mut key = header(cell, lane.table());
+    key.extend(at.as_nanos().to_be_bytes());
     key
 }
 
-pub(crate) fn decode(key: &[u8]) -> Option<(Timestamp, RunKey)> {
-    let (cell, mut rest) = split(key, Table::Timer)?;
+pub(crate) fn decode(lane: Lane, key: &[u8]) -> Option<(Timestamp, RunKey)> {
+    let (cell, mut rest) = split(key, lane.table())?;
     let fire_at = Timestamp::from_nanos(take_u64(&mut rest)?);
     let run = take_run(cell, &mut rest)?;
     rest.is_empty().then_some((fire_at, run))

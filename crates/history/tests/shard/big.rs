@@ -16,8 +16,9 @@ const GROWTH_BYTES_MAX: usize = 64;
 /// In the third byte of a key.
 const STATE_TABLE: u8 = 2;
 const HISTORY_TABLE: u8 = 3;
-const TIMER_TABLE: u8 = 4;
+pub(crate) const TIMER_TABLE: u8 = 4;
 const PENDING_TABLE: u8 = 5;
+pub(crate) const RETENTION_TABLE: u8 = 10;
 
 #[derive(Default)]
 pub(crate) struct Counts {
@@ -42,7 +43,7 @@ impl CountingKv {
         match key.get(2).filter(|_| is_execution) {
             Some(&STATE_TABLE) => self.counts.state_reads.fetch_add(1, Ordering::Relaxed),
             Some(&HISTORY_TABLE) => self.counts.event_reads.fetch_add(1, Ordering::Relaxed),
-            Some(&TIMER_TABLE) => self.counts.timer_reads.fetch_add(1, Ordering::Relaxed),
+            Some(&TIMER_TABLE | &RETENTION_TABLE) => self.counts.timer_reads.fetch_add(1, Ordering::Relaxed),
             Some(&PENDING_TABLE) => self.counts.pending_reads.fetch_add(1, Ordering::Relaxed),
             _ => 0,
         };

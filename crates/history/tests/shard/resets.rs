@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use api::Error;
 use api::internal::history_request::Request;
-use storage::{Kv, Scan};
 use temporalio_protos::temporal::api::common::v1::Payloads;
 use temporalio_protos::temporal::api::enums::v1::EventType as E;
 use temporalio_protos::temporal::api::enums::v1::WorkflowExecutionStatus as Status;
@@ -12,7 +11,8 @@ use temporalio_protos::temporal::api::history::v1::history_event::Attributes;
 use temporalio_protos::temporal::api::workflowservice::v1 as wf;
 
 use crate::client::{Client, QUEUE, complete_workflow, execution, schedule_activity, types};
-use crate::world::{Life, World};
+use crate::retention::rows;
+use crate::world::World;
 
 pub(crate) async fn reset(
     client: &Client,
@@ -48,11 +48,6 @@ async fn describe(
     let request =
         wf::DescribeWorkflowExecutionRequest { execution: Some(execution(workflow_id, run_id)), ..Default::default() };
     client.call(workflow_id, Request::Describe(request)).await
-}
-
-fn history_rows(life: &Life) -> usize {
-    let all = life.kv.scan(&Scan::range(vec![0, 0], vec![0x10, 0], 100_000)).unwrap();
-    all.iter().filter(|(key, _)| (1..=6).contains(&key[2])).count()
 }
 
 #[test]
@@ -201,7 +196,7 @@ fn a_long_history_is_copied_in_pieces() {
         assert_eq!(events.len(), 46);
         client.terminate("w").await.unwrap();
         tokio::time::sleep(Duration::from_secs(2 * 3600)).await;
-        assert_eq!(history_rows(life), 0, "nothing stays of the copy");
+        assert_eq!(rows(life), 0, "nothing stays of the copy");
     });
 }
 
@@ -224,7 +219,7 @@ fn a_deleted_run_is_gone_and_its_id_is_free() {
         tokio::time::sleep(Duration::from_secs(1)).await;
         assert_eq!(client.describe("w").await.unwrap_err(), Error::NotFound("workflow not found for ID: w".into()));
         assert!(matches!(delete(client, "w", "").await.unwrap_err(), Error::NotFound(_)));
-        assert_eq!(history_rows(life), 0);
+        assert_eq!(rows(life), 0);
         client.start("w").await;
     });
 }

@@ -5,13 +5,15 @@ use std::time::Duration;
 
 use api::Error;
 use base::Timestamp;
+use bytes::Bytes;
 use cluster::Namespace;
-use storage::{Kv, Scan};
+use storage::{Batch, Kv, Scan};
 use temporalio_protos::temporal::api::enums::v1::{EventType as E, NamespaceState};
 
 use crate::batches;
+use crate::big::{RETENTION_TABLE, TIMER_TABLE};
 use crate::children::until;
-use crate::client::{QUEUE, complete_workflow};
+use crate::client::{QUEUE, complete_workflow, start_timer};
 use crate::world::{Life, World};
 
 const RETENTION: Duration = Duration::from_secs(600);
@@ -19,8 +21,12 @@ const MARGIN: Duration = Duration::from_secs(60);
 
 /// Rows of history's tables, whoever they belong to.
 pub(crate) fn rows(life: &Life) -> usize {
+    keys(life).len()
+}
+
+fn keys(life: &Life) -> Vec<Bytes> {
     let all = life.kv.scan(&Scan::range(vec![0, 0], vec![0x10, 0], 100_000)).unwrap();
-    all.iter().filter(|(key, _)| (1..=9).contains(&key[2])).count()
+    all.into_iter().map(|(key, _)| key).collect()
 }
 
 #[test]
@@ -71,6 +77,58 @@ fn requests_are_answered_while_a_flood_of_runs_is_removed() {
         }
         let left = rows(life);
         assert!(all / 2 < left && left < all, "{left} of {all} rows are left");
+    });
+}
+
+#[test]
+fn a_timer_does_not_wait_for_the_removals_that_an_outage_has_piled_up() {
+    let mut world = World::new();
+    world.retention = RETENTION;
+    world.config.deletions_per_batch_max = 1;
+    // They do not fit into memory, either.
+    world.config.timers_max = 100;
+    let all = world.live(async |life| {
+        let client = &life.client;
+        client.start("sleeper").await;
+        let task = client.poll_workflow(QUEUE).await;
+        client.complete(&task, vec![start_timer("t", 2 * RETENTION)]).await.unwrap();
+        for number in 0..400 {
+            client.start(&format!("w{number}")).await;
+            client.terminate(&format!("w{number}")).await.unwrap();
+        }
+        rows(life)
+    });
+    world.ahead_millis.store(3 * RETENTION.as_secs() * 1000, Ordering::Relaxed);
+    world.live(async |life| {
+        while !life.client.history("sleeper").await.contains(&E::TimerFired) {}
+        let left = rows(life);
+        assert!(left > all * 3 / 4, "{left} of {all} rows are left");
+        life.client.terminate("sleeper").await.unwrap();
+        tokio::time::sleep(RETENTION + MARGIN).await;
+        assert_eq!(rows(life), 0);
+    });
+}
+
+#[test]
+fn a_run_goes_that_an_older_version_has_left_among_the_timers() {
+    let mut world = World::new();
+    world.retention = RETENTION;
+    world.live(async |life| {
+        life.client.start("w").await;
+        life.client.terminate("w").await.unwrap();
+        tokio::time::sleep(MARGIN).await;
+        let key = keys(life).into_iter().find(|key| key[2] == RETENTION_TABLE).unwrap();
+        let mut batch = Batch::default();
+        batch.put([&key[..2], &[TIMER_TABLE], &key[3..]].concat(), Bytes::new());
+        batch.delete(key);
+        life.kv.write(batch).unwrap();
+        life.kv.checkpoint().unwrap();
+    });
+    world.live(async |life| {
+        life.client.describe("w").await.unwrap();
+        assert!(keys(life).iter().all(|key| key[2] != RETENTION_TABLE));
+        tokio::time::sleep(RETENTION).await;
+        assert_eq!(rows(life), 0);
     });
 }
 

@@ -1,7 +1,7 @@
 //! Until when each cell has no wake-up but those in memory, so that a pass need not read it.
 //!
 //! Reading a cell costs a block of every file of the store, and most cells of a full store have nothing
-//! but the distant ends of retention times. What is known here may be too early, which costs a read, and
+//! but distant wake-ups. What is known here may be too early, which costs a read, and
 //! never too late.
 
 use base::{Cell, CellRange, Timestamp};

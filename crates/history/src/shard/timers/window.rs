@@ -1,0 +1,275 @@
+//! The wake-ups of one lane that are near.
+//!
+//! Every row that fires up to `horizon` is in memory. Before the horizon comes near, a pass
+//! over the rows moves it on; when there are too many, it is pulled back instead. Rows
+//! written by batches that are not applied yet are remembered until a pass can see them.
+//! A pass reads only the cells in which something may come near.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::time::Duration;
+
+use base::{Cell, CellRange, Planted, Timestamp};
+use storage::{Kv, Scan};
+
+use super::TimerError;
+use super::quiet::Quiet;
+use crate::run::RunKey;
+use crate::table::scan::CellScan;
+use crate::table::timer::{self, Lane};
+
+struct Pass {
+    scan: CellScan,
+    target: Timestamp,
+}
+
+pub(super) struct Window {
+    lane: Lane,
+    cells: CellRange,
+    length: Duration,
+    entries_max: usize,
+    near: BTreeSet<(Timestamp, RunKey)>,
+    horizon: Timestamp,
+    pass: Option<Pass>,
+    unapplied: VecDeque<(u64, Timestamp, RunKey)>,
+    quiet: Quiet,
+    /// The last proposal that wrote a row.
+    armed_seq: u64,
+}
+
+impl Window {
+    /// Knows nothing yet: the first pass starts at the first [`Window::scan_slice`].
+    pub(super) fn new(lane: Lane, cells: CellRange, length: Duration, entries_max: usize) -> Self {
+        Self {
+            lane,
+            cells,
+            length,
+            entries_max,
+            near: BTreeSet::new(),
+            horizon: Timestamp::ZERO,
+            pass: None,
+            unapplied: VecDeque::new(),
+            quiet: Quiet::new(cells),
+            armed_seq: 0,
+        }
+    }
+
+    /// A row was written by proposal `seq`.
+    pub(super) fn arm(&mut self, at: Timestamp, run: &RunKey, seq: u64) {
+        self.armed_seq = seq;
+        if at <= self.reach() {
+            self.insert(at, run.clone());
+        } else {
+            self.unapplied.push_back((seq, at, run.clone()));
+            self.quiet.note(run.workflow.cell, at, seq);
+        }
+    }
+
+    pub(super) fn disarm(&mut self, at: Timestamp, run: &RunKey) {
+        self.near.remove(&(at, run.clone()));
+    }
+
+    pub(super) fn applied(&mut self, applied_seq: u64) {
+        self.quiet.applied(applied_seq);
+        while self.unapplied.front().is_some_and(|(seq, ..)| *seq <= applied_seq) && self.pass.is_none() {
+            self.unapplied.pop_front();
+        }
+    }
+
+    /// Reads a slice of rows, if the horizon has to move. Says whether there is more.
+    pub(super) fn scan_slice(&mut self, kv: &dyn Kv, now: Timestamp) -> Result<bool, TimerError> {
+        if Planted::ForgetTimers.is_on() {
+            self.horizon = now + self.length;
+            return Ok(false);
+        }
+        if self.pass.is_none() {
+            if now + self.length / 2 < self.horizon || self.near.len() > self.entries_max / 2 {
+                return Ok(false);
+            }
+            self.start_pass(now + self.length);
+        }
+        let Some(pass) = &mut self.pass else { return Ok(false) };
+        let (lane, target) = (self.lane, pass.target);
+        let end = target + Duration::from_nanos(1);
+        let rows = pass.scan.slice_of_some::<TimerError>(kv, |cell| {
+            if self.quiet.until(cell) > target {
+                return Ok(None);
+            }
+            self.quiet.learn(cell, first_of(kv, cell, lane)?);
+            Ok(Some((timer::bound(cell, lane.at(Timestamp::ZERO)), timer::bound(cell, lane.at(end)))))
+        })?;
+        let is_done = pass.scan.is_done();
+        for (key, _) in rows {
+            let (at, run) = timer::decode(lane, &key).ok_or(TimerError::Key)?;
+            if at <= self.reach() {
+                self.insert(at, run);
+            }
+        }
+        if is_done && let Some(pass) = self.pass.take() {
+            self.horizon = pass.target;
+        }
+        Ok(!is_done)
+    }
+
+    /// The first wake-up that is due.
+    pub(super) fn pop_due(&mut self, now: Timestamp) -> Option<(Timestamp, RunKey)> {
+        self.near.first().filter(|(at, _)| *at <= now)?;
+        let (at, run) = self.near.pop_first()?;
+        // If it has no effect its row stays, for the next pass.
+        self.quiet.note(run.workflow.cell, at, self.armed_seq);
+        Some((at, run))
+    }
+
+    /// When something is due, or the next pass.
+    pub(super) fn next_wake(&self) -> Timestamp {
+        let pass = Timestamp::from_nanos(self.horizon.as_nanos()) - self.length / 2;
+        let due = self.near.first().map(|(at, _)| *at);
+        if self.near.len() > self.entries_max / 2 { due.unwrap_or(pass) } else { due.map_or(pass, |at| at.min(pass)) }
+    }
+
+    fn start_pass(&mut self, target: Timestamp) {
+        self.pass = Some(Pass { scan: CellScan::new(self.cells), target });
+        let near: Vec<_> = self.unapplied.iter().filter(|(_, at, _)| *at <= target).cloned().collect();
+        for (_, at, run) in near {
+            self.insert(at, run);
+        }
+    }
+
+    /// Up to where rows are kept in memory.
+    fn reach(&self) -> Timestamp {
+        self.pass.as_ref().map_or(self.horizon, |pass| pass.target)
+    }
+
+    fn insert(&mut self, at: Timestamp, run: RunKey) {
+        self.near.insert((at, run));
+        if self.near.len() <= self.entries_max {
+            return;
+        }
+        // The furthest goes; its row brings it back once there is room.
+        if let Some((at, run)) = self.near.pop_last() {
+            self.quiet.note(run.workflow.cell, at, self.armed_seq);
+            let limit = at - Duration::from_nanos(1);
+            self.horizon = self.horizon.min(limit);
+            if let Some(pass) = &mut self.pass {
+                pass.target = pass.target.min(limit);
+            }
+        }
+    }
+}
+
+/// When the first row of the cell fires.
+fn first_of(kv: &dyn Kv, cell: Cell, lane: Lane) -> Result<Timestamp, TimerError> {
+    let [start, end] = [Timestamp::ZERO, Timestamp::MAX].map(|at| timer::bound(cell, lane.at(at)));
+    let rows = kv.scan(&Scan::range(start, end, 1))?;
+    let Some((key, _)) = rows.first() else { return Ok(Timestamp::MAX) };
+    timer::decode(lane, key).map(|(at, _)| at).ok_or(TimerError::Key)
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use storage::{Batch, MemoryKv};
+
+    use super::*;
+    use crate::run::WorkflowKey;
+
+    const LANE: Lane = Lane::Timer;
+    const ALL: CellRange = CellRange { start: 0, end: base::CELLS };
+
+    fn seconds(seconds: u64) -> Timestamp {
+        Timestamp::from_millis(seconds * 1000)
+    }
+
+    fn run(number: u64) -> RunKey {
+        WorkflowKey::new("ns", &number.to_string()).run("run")
+    }
+
+    fn store(kv: &MemoryKv, rows: impl Iterator<Item = (Timestamp, RunKey)>) {
+        let mut batch = Batch::default();
+        for (at, run) in rows {
+            batch.put(timer::key(LANE.at(at), &run), Bytes::new());
+        }
+        kv.write(batch).unwrap();
+    }
+
+    /// Runs the clock to `until` and returns what fired, removing its rows.
+    fn run_to(timers: &mut Window, kv: &MemoryKv, from: u64, until: u64) -> Vec<(u64, RunKey)> {
+        let mut fired = Vec::new();
+        for second in from..=until {
+            let now = seconds(second);
+            loop {
+                let more = timers.scan_slice(kv, now).unwrap();
+                while let Some((at, run)) = timers.pop_due(now) {
+                    assert!(at <= now);
+                    let mut batch = Batch::default();
+                    batch.delete(timer::key(LANE.at(at), &run));
+                    kv.write(batch).unwrap();
+                    fired.push((second, run));
+                }
+                if !more {
+                    break;
+                }
+            }
+        }
+        fired
+    }
+
+    #[test]
+    fn rows_fire_in_their_second_however_many_and_however_far() {
+        let kv = MemoryKv::new();
+        store(&kv, (0..500).map(|number| (seconds(number), run(number))));
+        let mut timers = Window::new(LANE, ALL, Duration::from_secs(60), 50);
+        let fired = run_to(&mut timers, &kv, 0, 500);
+        assert_eq!(fired, (0..500).map(|number| (number, run(number))).collect::<Vec<_>>());
+    }
+
+    #[test]
+    fn a_far_row_that_is_not_applied_yet_is_not_lost() {
+        let kv = MemoryKv::new();
+        let mut timers = Window::new(LANE, ALL, Duration::from_secs(60), 50);
+        assert_eq!(run_to(&mut timers, &kv, 0, 10), []);
+        timers.arm(seconds(100), &run(1), 7);
+        timers.applied(6);
+        // The row never shows up in the store: only memory can know of it.
+        assert_eq!(run_to(&mut timers, &kv, 11, 100), [(100, run(1))]);
+    }
+
+    #[test]
+    fn a_row_that_a_pass_came_too_early_for_is_found_by_a_later_one() {
+        // Beyond the window, and within it without room.
+        for (at, entries_max) in [(200, 50), (55, 2)] {
+            let kv = MemoryKv::new();
+            // So that the cell is not passed over as unused.
+            store(&kv, [(seconds(9000), run(1))].into_iter());
+            let mut timers = Window::new(LANE, ALL, Duration::from_secs(60), entries_max);
+            assert_eq!(run_to(&mut timers, &kv, 0, 0), []);
+            for at in [5, 6, at] {
+                timers.arm(seconds(at), &run(1), 7);
+            }
+            assert_eq!(run_to(&mut timers, &kv, 1, 40), [(5, run(1)), (6, run(1))]);
+            store(&kv, [(seconds(at), run(1))].into_iter());
+            timers.applied(7);
+            assert_eq!(run_to(&mut timers, &kv, 41, 300), [(at, run(1))]);
+        }
+    }
+
+    #[test]
+    fn a_row_that_stays_when_it_is_due_comes_again() {
+        let kv = MemoryKv::new();
+        store(&kv, [(seconds(9000), run(1))].into_iter());
+        let mut timers = Window::new(LANE, ALL, Duration::from_secs(60), 50);
+        assert_eq!(run_to(&mut timers, &kv, 0, 0), []);
+        timers.arm(seconds(5), &run(1), 1);
+        store(&kv, [(seconds(5), run(1))].into_iter());
+        timers.applied(1);
+        assert!(timers.pop_due(seconds(5)).is_some());
+        assert_eq!(run_to(&mut timers, &kv, 6, 100), [(30, run(1))]);
+    }
+
+    #[test]
+    fn rows_of_the_past_fire_at_once_after_a_start() {
+        let kv = MemoryKv::new();
+        store(&kv, (1..40).map(|number| (seconds(number), run(number))));
+        let mut timers = Window::new(LANE, ALL, Duration::from_secs(60), 1000);
+        assert_eq!(run_to(&mut timers, &kv, 1000, 1000).len(), 39);
+    }
+}
