@@ -20,17 +20,19 @@ import urllib.request
 from functools import partial
 from statistics import median
 
-from loads import WINDOW, bench, on_new_node
+from loads import SECONDS, WINDOW, bench, bench_command, in_short_turns, new_node, on_new_node
 from servers import DevServer, free_port
-from turns import compare
+from turns import OF_SHORT_TURNS, compare, tell
 
-WORK = ["-c", "400", "--verify-max", "0", *WINDOW]
+WORK = ["-c", "400", "--verify-max", "0"]
 # As long as the names that `bench` makes up.
 NAME = ["--name", "bench-0a1b2c3d"]
 # What a new node is given where it needs something to work on.
 FEW = 20_000
 # More runs than the caches of a node hold.
 MANY = 200_000
+# Enough workflows to be of all shards.
+PROBES = 64
 QUIET_SECONDS = 3
 QUIET_CORES = 0.1
 SETTLING_SECONDS_MAX = 600
@@ -63,6 +65,21 @@ class Full(DevServer):
 
     def beside_new(self, title: str, load: list[str], *of_new: list[str]) -> None:
         compare(self.pairs, title, partial(self.bench, load), "new", partial(on_new_node, self.binary, *(of_new or [load])))
+
+    def work_beside_new(self, title: str) -> None:
+        """Long turns show latencies; only short ones tell a tenth of the CPU from the noise of a shared machine."""
+        self.beside_new(title, [*WORK, *WINDOW])
+        runs = []
+        for _ in range(self.pairs):
+            with new_node(self.binary) as new:
+                runs.append(in_short_turns(self.binary, (self, new), [*WORK, "--warmup", "4s", "--duration", f"{2 * SECONDS}s"]))
+        tell(runs, f"{title}, in short turns", "new", OF_SHORT_TURNS)
+
+    def tell_timers(self, title: str) -> None:
+        # The worker needs the same clock.
+        command = ["env", *self.environment, *bench_command(self.binary, self, exactly(PROBES, "timers", PROBES))]
+        late = json.loads(subprocess.check_output(command))["timer_fired_late_ms"]["max"]
+        print(f"{title}: timers were dated at most {late:.0f} ms late, and {self.executions():,} executions left after them", flush=True)
 
     def tell_memory(self, title: str) -> None:
         status = dict(line.split(":", 1) for line in pathlib.Path(f"/proc/{self.process.pid}/status").read_text().splitlines())
@@ -103,12 +120,12 @@ class Full(DevServer):
         print(f"{title}: quiet after {len(used) - 1} s, and {used[-1] - used[0]:.1f} s of CPU", flush=True)
 
     def restart(self, *environment: str) -> float:
-        """Seconds from a kill until workflows with an activity are done, enough to be of all shards."""
+        """Seconds from a kill until workflows with an activity are done."""
         self.environment = list(environment)
         begun = time.monotonic()
         self.kill()
         self.start()
-        self.bench([*exactly(64, "activities", 64), "--verify-max", "0"])
+        self.bench([*exactly(PROBES, "activities", PROBES), "--verify-max", "0"])
         return time.monotonic() - begun
 
     def executions(self) -> int:
@@ -123,25 +140,26 @@ def closed(node: Full, count: int) -> None:
     print(f"5,000 closed: {median(small):.0f} MB resident ({min(small):.0f} to {max(small):.0f})", flush=True)
     title = f"{count:,} closed"
     node.fill(title, count, [*exactly(count, "soak"), *NAME, "--server-data", node.data, "--chart", "soak.svg"])
-    node.beside_new(title, WORK)
+    node.work_beside_new(title)
     node.beside_new(f"{title}, histories", histories(count), [*exactly(FEW // 4, "activities"), *NAME], histories(FEW // 4))
     begun = time.monotonic()
     # The threads of the allocator never sleep by a false clock.
     took = node.restart(f"LD_PRELOAD={library}", "FAKETIME=+100d", "FAKETIME_DONT_FAKE_MONOTONIC=1", "_RJEM_MALLOC_CONF=background_thread:false")
     print(f"all past retention: from a kill to workflows done {took:.1f} s", flush=True)
-    # Those of the restart are young.
-    while node.executions() > 64:
+    node.tell_timers("all past retention")
+    # Those since the restart are young.
+    while node.executions() > 2 * PROBES:
         time.sleep(2)
     node.tell_memory(f"removed in {time.monotonic() - begun:.0f} s")
     node.restart()
-    node.beside_new(f"{count:,} removed", WORK)
+    node.beside_new(f"{count:,} removed", [*WORK, *WINDOW])
     node.tell_disk(f"{count:,} removed", count)
 
 
 def backlog(node: Full, count: int) -> None:
     title = f"{count:,} tasks"
     node.fill(title, count, left_open(count))
-    node.beside_new(f"{title}, another queue", WORK)
+    node.work_beside_new(f"{title}, another queue")
     drain = lambda count: [*exactly(count, "drain", 100), *NAME]
     share = drain(count // node.pairs // 2)
     node.beside_new(f"{title}, taken beside {MANY:,}", share, left_open(MANY), drain(MANY // 2))
@@ -152,7 +170,7 @@ def backlog(node: Full, count: int) -> None:
 def open_ones(node: Full, count: int) -> None:
     title = f"{count:,} open"
     node.fill(title, count, left_open(count))
-    node.beside_new(title, WORK)
+    node.work_beside_new(title)
     print(f"{title}: from a kill to workflows done", *(f"{node.restart():.1f}" for _ in range(node.pairs)), "s", flush=True)
 
 

@@ -1,7 +1,9 @@
 """`perpetuo bench` against servers that are there, or new ones on this disk. Load and worker share the machine with them."""
 
 import contextlib
+import itertools
 import json
+import signal
 import subprocess
 import tempfile
 import time
@@ -13,6 +15,7 @@ from servers import Cluster, DevServer
 SETTLING_SECONDS = 10
 SECONDS = 10
 WINDOW = ["--warmup", "2s", "--duration", f"{SECONDS}s"]
+TURN_SECONDS = 0.15
 
 
 def bench_command(binary: str, servers: DevServer | Cluster, load: list[str]) -> list[str]:
@@ -22,6 +25,29 @@ def bench_command(binary: str, servers: DevServer | Cluster, load: list[str]) ->
 def bench(binary: str, servers: DevServer | Cluster, load: list[str]) -> dict:
     """Its report. Fails if the servers did not do their job."""
     return json.loads(subprocess.run(bench_command(binary, servers, load), stdout=subprocess.PIPE, text=True, check=True).stdout)
+
+
+def send(processes: tuple[subprocess.Popen, ...], number: int) -> None:
+    for process in processes:
+        process.send_signal(number)
+
+
+def in_short_turns(binary: str, nodes: tuple[DevServer, DevServer], load: list[str]) -> tuple[dict, ...]:
+    """The reports of both, each of which was stopped with its load while the other ran. Latencies mean nothing then."""
+    with contextlib.ExitStack() as stack:
+        sides = [(node.process, subprocess.Popen(bench_command(binary, node, load), stdout=subprocess.PIPE)) for node in nodes]
+        for server, client in sides:
+            stack.callback(server.send_signal, signal.SIGCONT)
+            stack.callback(client.kill)
+            send((server, client), signal.SIGSTOP)
+        for side in itertools.cycle(sides):
+            send(side, signal.SIGCONT)
+            time.sleep(TURN_SECONDS)
+            send(side, signal.SIGSTOP)
+            codes = [client.poll() for _, client in sides]
+            assert not any(codes), "a load has failed"
+            if None not in codes:
+                return tuple(json.load(client.stdout) for _, client in sides)
 
 
 @contextlib.contextmanager

@@ -11,6 +11,11 @@ FIGURES = {
     "p50 ms": lambda report: report["latency_ms"]["p50"],
     "p99 ms": lambda report: report["latency_ms"]["p99"],
 }
+OF_SHORT_TURNS = {
+    "server CPU, ms each": FIGURES["server CPU, ms each"],
+    # Each has had half of the time.
+    "per second": lambda report: 2 * report["per_second"],
+}
 
 
 def take_turns(pairs: int, one: Callable[[], Result], other: Callable[[], Result]) -> list[tuple[Result, Result]]:
