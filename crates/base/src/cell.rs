@@ -1,7 +1,7 @@
 //! Placement: a business id hashes to one of 4096 cells, for ever. Shards own ranges
 //! of cells; changing the number of shards never moves an id to another cell.
 
-use xxhash_rust::xxh3::Xxh3;
+use xxhash_rust::xxh3::xxh3_64;
 
 /// How many cells there are. Part of every persistent key, so it never changes.
 pub const CELLS: u16 = 4096;
@@ -57,12 +57,21 @@ impl CellRange {
 /// The cell of everything addressed by this business id in this namespace.
 #[must_use]
 pub fn cell_of(namespace_id: &str, business_id: &str) -> Cell {
-    let mut hash = Xxh3::new();
+    const JOINED_BYTES_MAX: usize = 192;
     // The length keeps ("a", "bc") and ("ab", "c") apart.
-    hash.update(&(namespace_id.len() as u64).to_be_bytes());
-    hash.update(namespace_id.as_bytes());
-    hash.update(business_id.as_bytes());
-    Cell(u16::try_from(hash.digest() >> 52).expect("12 bits fit"))
+    let parts = [&(namespace_id.len() as u64).to_be_bytes(), namespace_id.as_bytes(), business_id.as_bytes()];
+    // Setting up a hash of several parts costs more than joining them.
+    let hash = if parts.iter().map(|part| part.len()).sum::<usize>() <= JOINED_BYTES_MAX {
+        let (mut joined, mut length) = ([0; JOINED_BYTES_MAX], 0);
+        for part in parts {
+            joined[length..length + part.len()].copy_from_slice(part);
+            length += part.len();
+        }
+        xxh3_64(&joined[..length])
+    } else {
+        xxh3_64(&parts.concat())
+    };
+    Cell(u16::try_from(hash >> 52).expect("12 bits fit"))
 }
 
 #[cfg(test)]
@@ -74,6 +83,16 @@ mod tests {
         // Changing any of these moves existing executions: never edit the numbers.
         assert_eq!(cell_of("ns", "wf").index(), PIN_NS_WF);
         assert_ne!(cell_of("a", "bc"), cell_of("ab", "c"));
+    }
+
+    #[test]
+    fn ids_of_any_length_hash_as_their_parts_do_one_after_the_other() {
+        for length in 0..2000 {
+            let id: String = ('a'..='z').cycle().take(length).collect();
+            let mut hash = xxhash_rust::xxh3::Xxh3::new();
+            [&2_u64.to_be_bytes()[..], b"ns", id.as_bytes()].into_iter().for_each(|part| hash.update(part));
+            assert_eq!(u64::from(cell_of("ns", &id).index()), hash.digest() >> 52, "{length}");
+        }
     }
 
     const PIN_NS_WF: u16 = 350;
