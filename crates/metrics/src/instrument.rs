@@ -26,9 +26,26 @@ impl<const N: usize> Counter<N> {
         self.family.with(labels, AtomicU64::default, |cell| cell.fetch_add(count, Ordering::Relaxed));
     }
 
+    /// To be kept where it is used all the time.
+    #[must_use]
+    pub fn tally(&self, labels: [&str; N]) -> Tally {
+        Tally(self.family.cell(labels, AtomicU64::default))
+    }
+
     /// Takes over what is counted elsewhere, and only grows there.
     pub fn follow(&self, labels: [&str; N], total: u64) {
         self.family.with(labels, AtomicU64::default, |cell| cell.fetch_max(total, Ordering::Relaxed));
+    }
+}
+
+/// One series of a [`Counter`].
+pub struct Tally(Arc<AtomicU64>);
+
+impl Tally {
+    pub fn add(&self, count: u64) {
+        if !IS_OFF {
+            self.0.fetch_add(count, Ordering::Relaxed);
+        }
     }
 }
 
@@ -60,9 +77,26 @@ impl<const N: usize> Gauge<N> {
     /// One more until the guard is dropped.
     #[must_use]
     pub fn hold(&self, labels: [&str; N]) -> Held {
-        let cell = self.family.cell(labels, AtomicU64::default);
-        step(&cell, 1.0);
-        Held(cell)
+        self.level(labels).hold()
+    }
+
+    /// To be kept where it is used all the time.
+    #[must_use]
+    pub fn level(&self, labels: [&str; N]) -> Level {
+        Level(self.family.cell(labels, AtomicU64::default))
+    }
+}
+
+/// One series of a [`Gauge`].
+#[derive(Clone)]
+pub struct Level(Arc<AtomicU64>);
+
+impl Level {
+    /// One more until the guard is dropped.
+    #[must_use]
+    pub fn hold(self) -> Held {
+        step(&self.0, 1.0);
+        Held(self.0)
     }
 }
 

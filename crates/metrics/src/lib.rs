@@ -15,7 +15,7 @@ mod instrument;
 mod render;
 mod table;
 
-pub use instrument::{Counter, Gauge, Held, Histogram, Meter, Timer};
+pub use instrument::{Counter, Gauge, Held, Histogram, Level, Meter, Tally, Timer};
 pub use render::{Kind, Metric, Section, render, render_those, sections};
 pub use table::*;
 
