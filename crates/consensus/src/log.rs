@@ -235,9 +235,11 @@ impl RaftLogStorage<TypeConfig> for Log {
         I: IntoIterator<Item = Entry> + Send,
         I::IntoIter: Send,
     {
-        self.note_committed();
         let entries = entries.into_iter().map(codec::encode_entry).collect();
-        self.wal.append(entries, Box::new(move |outcome| callback.io_completed(outcome.map_err(wal_error))));
+        self.wal.together(|| {
+            self.note_committed();
+            self.wal.append(entries, Box::new(move |outcome| callback.io_completed(outcome.map_err(wal_error))));
+        });
         Ok(())
     }
 

@@ -383,6 +383,12 @@ impl GroupLog {
         self.submit(|state, to| state.append(to, entries, done));
     }
 
+    /// What `submit` hands in shares a sync, unless the writer is at work anyway. Woken by the first of it, the writer may
+    /// take the caller's core and sync that alone.
+    pub fn together(&self, submit: impl FnOnce()) {
+        self.shared.queue.together(submit);
+    }
+
     /// Drops entries with `index >= from`.
     pub fn truncate(&self, from: u64, done: Completion) {
         self.submit(|state, to| state.truncate(to, from, done));

@@ -86,6 +86,8 @@ impl Queue {
             && inner.writer_thread.is_some_and(|writer| writer != thread::current().id())
             && matches!(inner.state, State::Running)
         {
+            // It may be kept asleep by this very thread, see [`Self::together`].
+            self.thread_wake.notify_one();
             inner = self.space.wait(inner).unwrap_or_else(PoisonError::into_inner);
         }
     }
@@ -113,12 +115,23 @@ impl Queue {
         let sequence = inner.sequence;
         let sleeper = std::mem::take(&mut inner.sleeper);
         drop(inner);
+        self.wake(sleeper);
+        Ok(sequence)
+    }
+
+    /// A writer that sleeps is woken after `submit`, and not by the first of its submissions.
+    pub(super) fn together(&self, submit: impl FnOnce()) {
+        let sleeper = std::mem::take(&mut self.lock().sleeper);
+        submit();
+        self.wake(sleeper);
+    }
+
+    fn wake(&self, sleeper: Sleeper) {
         match sleeper {
             Sleeper::None => {}
             Sleeper::Thread => self.thread_wake.notify_one(),
             Sleeper::Task => self.task_wake.notify_one(),
         }
-        Ok(sequence)
     }
 
     /// For the writer: everything that waits.
