@@ -86,7 +86,8 @@ impl Document {
         self.info.execution.as_ref().map_or("", |execution| &execution.workflow_id)
     }
 
-    fn system(&self, name: &str) -> Option<Value> {
+    /// The system attribute of this name.
+    pub(crate) fn system(&self, name: &str) -> Option<Value> {
         let info = &self.info;
         let text = |text: &str| Some(Value::Text(text.to_owned())).filter(|_| !text.is_empty());
         let when_closed = |value: i64| info.close_time.as_ref().map(|_| Value::Int(value));

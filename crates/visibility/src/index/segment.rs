@@ -67,18 +67,17 @@ fn place(close: Option<i64>, start: Option<i64>) -> Place {
 impl Segment {
     pub(super) fn of(namespace_id: &str, documents: &[Arc<Document>]) -> Self {
         assert!(documents.len() <= ROWS_MAX, "a segment of {} rows", documents.len());
-        let number = |document: &Document, name: &str| {
-            let value = document.value(&Field::System(name.to_owned(), AttributeType::Int));
-            value.as_ref().and_then(numbers::number_of)
-        };
+        let number = |document: &Document, name: &str| document.system(name).as_ref().and_then(numbers::number_of);
         let place = |document: &Document| place(number(document, CLOSE), number(document, START));
         let mut sorted: Vec<(Place, &Document)> =
             documents.iter().map(|document| (place(document), &**document)).collect();
         sorted.sort_by(|(left, one), (right, other)| left.cmp(right).then_with(|| other.run_id().cmp(one.run_id())));
         let documents: Vec<&Document> = sorted.into_iter().map(|(_, document)| document).collect();
-        let column = |name: &str| documents.iter().map(|document| number(document, name)).collect::<Vec<_>>();
+        // Row by row: the documents are far more than a processor's cache holds.
+        let rows: Vec<_> = documents.iter().map(|document| NUMBERS.map(|name| number(document, name))).collect();
+        let column = |index: usize| Numbers::of(&rows.iter().map(|row| row[index]).collect::<Vec<_>>());
         let mut numbers: BTreeMap<String, Numbers> =
-            NUMBERS.iter().map(|name| ((*name).to_owned(), Numbers::of(&column(name)))).collect();
+            NUMBERS.iter().enumerate().map(|(index, name)| ((*name).to_owned(), column(index))).collect();
         let cells = documents.iter().map(|document| Some(cell_of(namespace_id, document.workflow_id()).index().into()));
         numbers.insert(CELL.to_owned(), Numbers::of(&cells.collect::<Vec<_>>()));
         let texts = system_texts(&documents).chain(attributes(&documents)).collect();
