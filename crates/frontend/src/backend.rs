@@ -96,11 +96,17 @@ impl ClusterBackend {
 #[async_trait]
 impl Backend for ClusterBackend {
     async fn history(&self, request: Box<HistoryRequest>, deadline: Instant) -> Result<HistoryResponse, Error> {
-        counted::asked("History", self.router.history(request, deadline)).await
+        let started = Instant::now();
+        let answer = self.router.history(request, deadline).await;
+        counted::HISTORY.answered(started, answer.as_ref().err());
+        answer
     }
 
     async fn matching(&self, request: Box<MatchingRequest>, deadline: Instant) -> Result<MatchingResponse, Error> {
-        counted::asked("Matching", self.router.matching(request, deadline)).await
+        let started = Instant::now();
+        let answer = self.router.matching(request, deadline).await;
+        counted::MATCHING.answered(started, answer.as_ref().err());
+        answer
     }
 
     async fn matching_at(

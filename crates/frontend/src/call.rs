@@ -19,16 +19,16 @@ use api::internal::{
 use base::{Clock, Entropy, cell_of};
 use bytes::Bytes;
 use cluster::Namespace;
-use http::HeaderMap;
 use prost::Message;
 use temporalio_protos::temporal::api::enums::v1::NamespaceState;
 use tokio::time::{Instant, timeout_at};
 
 use crate::about::{About, Execution};
+use crate::client::Client;
 use crate::limiter::Limiter;
 use crate::parting::Parting;
 use crate::request::PublicRequest;
-use crate::{Backend, Config, Limits, room, tuned, upgrade, version};
+use crate::{Backend, Config, Limits, room, tuned, upgrade};
 
 /// How long calls wait for a node that has just joined its cluster.
 const STARTING_MAX: Duration = Duration::from_secs(5);
@@ -42,7 +42,7 @@ pub(crate) fn boxed<'a, F: Future + Send + 'a>(make: impl FnOnce() -> F) -> BoxF
 }
 
 /// Decodes a request, checks it and answers with an encoded response.
-pub(crate) type Handler = for<'a> fn(Call, &'a HeaderMap, Bytes) -> BoxFuture<'a, Result<Bytes, Error>>;
+pub(crate) type Handler = fn(Call, Bytes) -> BoxFuture<'static, Result<Bytes, Error>>;
 
 /// What all calls of a node share.
 pub(crate) struct State {
@@ -71,10 +71,7 @@ pub(crate) struct Call {
     pub(crate) deadline: Instant,
     /// What the caller allowed, if it said.
     pub(crate) timeout: Option<Duration>,
-    /// The CLI and the Web UI show only what is written.
-    pub(crate) written_events_only: bool,
-    /// The client finds the next run of a chain by itself, whatever the event that names it.
-    pub(crate) follows_next_run: bool,
+    pub(crate) client: Client,
 }
 
 impl Call {
@@ -138,7 +135,7 @@ impl Call {
             cell: u32::from(cell.index()),
             trace: self.about.trace.clone(),
             request: Some(request),
-            written_events_only: self.written_events_only,
+            written_events_only: self.client.written_events_only,
             at_once: patience == Patience::None,
             ..HistoryRequest::default()
         });
@@ -184,7 +181,7 @@ impl Call {
 }
 
 /// Runs one handler behind the common steps.
-pub(crate) async fn run<R, F, Answer>(call: Call, headers: &HeaderMap, body: Bytes, handler: F) -> Result<Bytes, Error>
+pub(crate) async fn run<R, F, Answer>(mut call: Call, body: Bytes, handler: F) -> Result<Bytes, Error>
 where
     R: PublicRequest,
     F: FnOnce(Call, R::Scope, R) -> Answer,
@@ -203,7 +200,9 @@ where
     let namespace = call.about.namespace().unwrap_or_default();
     let _waiting = call.state.limiter.admit(&call.backend().dynamic(), call.name, namespace)?;
     room::admit(call.name, call.backend())?;
-    version::check(headers)?;
+    if let Some(refusal) = call.client.refusal.take() {
+        return Err(*refusal);
+    }
     upgrade::admit(call.name, call.backend())?;
     handler(call, scope, request).await
 }

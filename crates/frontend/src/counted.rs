@@ -1,7 +1,10 @@
 //! What is counted of each call, by the name of its RPC.
 
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
 use api::Error;
-use metrics::Held;
+use metrics::{Held, Level, Meter, Tally};
 use tokio::time::Instant;
 use tonic::Code;
 
@@ -27,24 +30,51 @@ const ACTIONS: [&str; 15] = [
     "UpdateWorkflowExecution",
 ];
 
-/// A call under way.
-pub(crate) struct Counted {
+/// Those of one RPC that do not depend on the call: looking them up each time would cost more than counting.
+pub(crate) struct Series {
     operation: &'static str,
-    started: Instant,
+    is_action: bool,
+    pending: Level,
+    latency: Arc<Meter>,
+}
+
+/// A call under way.
+pub(crate) struct Counted<'a> {
+    series: &'a Series,
     _pending: Held,
 }
 
-impl Counted {
-    pub(crate) fn begin(operation: &'static str, started: Instant) -> Self {
-        Self { operation, started, _pending: metrics::SERVICE_PENDING_REQUESTS.hold([SERVICE, operation]) }
+/// What calls ask of shards or of task queues, wherever these are.
+pub(crate) struct Asked {
+    of: &'static str,
+    series: OnceLock<(Tally, Arc<Meter>)>,
+}
+
+pub(crate) static HISTORY: Asked = Asked { of: "History", series: OnceLock::new() };
+pub(crate) static MATCHING: Asked = Asked { of: "Matching", series: OnceLock::new() };
+
+impl Series {
+    pub(crate) fn of(operation: &'static str) -> Self {
+        Self {
+            operation,
+            is_action: ACTIONS.contains(&operation),
+            pending: metrics::SERVICE_PENDING_REQUESTS.level([SERVICE, operation]),
+            latency: metrics::SERVICE_LATENCY.meter([SERVICE, operation]),
+        }
     }
 
-    pub(crate) fn end(self, namespace: &str, error: Option<&Error>) {
-        let operation = self.operation;
+    pub(crate) fn begin(&self) -> Counted<'_> {
+        Counted { series: self, _pending: self.pending.clone().hold() }
+    }
+}
+
+impl Counted<'_> {
+    pub(crate) fn end(self, namespace: &str, took: Duration, error: Option<&Error>) {
+        let operation = self.series.operation;
         metrics::SERVICE_REQUESTS.add([SERVICE, operation, namespace], 1);
-        metrics::SERVICE_LATENCY.record([SERVICE, operation], self.started.elapsed());
+        self.series.latency.time(took);
         let Some(error) = error else {
-            if ACTIONS.contains(&operation) {
+            if self.series.is_action {
                 metrics::ACTION.add([SERVICE, namespace], 1);
             }
             return;
@@ -71,14 +101,15 @@ pub(crate) fn connected() -> Held {
     metrics::SERVICE_GRPC_CONN_ACTIVE.hold([SERVICE])
 }
 
-/// What a call asks of a shard or a task queue, wherever that is.
-pub(crate) async fn asked<T>(of: &'static str, answer: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
-    let started = Instant::now();
-    let answer = answer.await;
-    metrics::CLIENT_REQUESTS.add([SERVICE, of], 1);
-    metrics::CLIENT_LATENCY.record([SERVICE, of], started.elapsed());
-    if answer.is_err() {
-        metrics::CLIENT_ERRORS.add([SERVICE, of], 1);
+impl Asked {
+    pub(crate) fn answered(&self, started: Instant, error: Option<&Error>) {
+        let labels = [SERVICE, self.of];
+        let (requests, latency) =
+            self.series.get_or_init(|| (metrics::CLIENT_REQUESTS.tally(labels), metrics::CLIENT_LATENCY.meter(labels)));
+        requests.add(1);
+        latency.time(started.elapsed());
+        if error.is_some() {
+            metrics::CLIENT_ERRORS.add(labels, 1);
+        }
     }
-    answer
 }

@@ -7,16 +7,14 @@
 //! Sizes, encodings and texts are those of gRPC-Go, by which SDKs recognise them.
 
 use std::io::{Read as _, Write as _};
-use std::pin::Pin;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use flate2::Compression;
 use flate2::bufread::GzDecoder;
 use flate2::write::GzEncoder;
-use http::{HeaderMap, HeaderValue, Response, StatusCode};
-use http_body::{Body, Frame, SizeHint};
+use http::{HeaderMap, HeaderValue, Response};
+use http_body::Body;
 use http_body_util::BodyExt as _;
 use tonic::Status;
 
@@ -61,6 +59,34 @@ impl Encoding {
             ))),
         }
     }
+
+    /// Whether this answer is sent compressed.
+    pub(crate) fn compresses(self, message: &[u8]) -> bool {
+        self == Self::Gzip && message.len() >= COMPRESSED_BYTES_MIN
+    }
+}
+
+/// The one message of a request, as it came.
+pub(crate) struct Framed {
+    flag: u8,
+    bytes: Bytes,
+}
+
+impl Framed {
+    pub(crate) fn len(&self) -> usize {
+        self.bytes.len()
+    }
+
+    pub(crate) fn message(self, encoding: Encoding, bytes_max: usize) -> Result<Bytes, Status> {
+        match (self.flag, encoding) {
+            (0, _) => Ok(self.bytes),
+            (1, Encoding::Gzip) => decompress(&self.bytes, bytes_max),
+            (1, Encoding::Identity) => {
+                Err(Status::internal("grpc: compressed flag set with identity or empty encoding"))
+            }
+            (flag, _) => Err(Status::internal(format!("grpc: received unexpected payload format {flag}"))),
+        }
+    }
 }
 
 /// The caller's deadline as a duration from now; `None` when it has none.
@@ -77,7 +103,7 @@ pub(crate) fn timeout(headers: &HeaderMap) -> Result<Option<Duration>, Status> {
 
 /// Reads the one message of a request. What is larger than allowed is refused as soon as
 /// its length is known, before its bytes are.
-pub(crate) async fn read_message<B>(body: B, encoding: Encoding, bytes_max: usize) -> Result<Bytes, Status>
+pub(crate) async fn read<B>(body: B, bytes_max: usize) -> Result<Framed, Status>
 where
     B: Body<Data = Bytes> + Unpin,
     B::Error: std::fmt::Display,
@@ -97,13 +123,7 @@ where
     while buffer.len() < length {
         buffer.push(next_chunk(&mut body).await?);
     }
-    let message = buffer.take(length);
-    match (prefix[0], encoding) {
-        (0, _) => Ok(message),
-        (1, Encoding::Gzip) => decompress(&message, bytes_max),
-        (1, Encoding::Identity) => Err(Status::internal("grpc: compressed flag set with identity or empty encoding")),
-        (flag, _) => Err(Status::internal(format!("grpc: received unexpected payload format {flag}"))),
-    }
+    Ok(Framed { flag: prefix[0], bytes: buffer.take(length) })
 }
 
 /// Bytes that arrived; almost always one chunk, which is then never copied.
@@ -180,102 +200,37 @@ fn compress(message: &[u8]) -> Result<Bytes, Status> {
     written.map(Bytes::from).map_err(|error| Status::internal(format!("grpc: compression failed: {error}")))
 }
 
-/// The response that carries an encoded message.
-pub(crate) fn response(message: Bytes, encoding: Encoding) -> Response<ResponseBody> {
-    let (flag, message) = match encoding {
-        Encoding::Gzip if message.len() >= COMPRESSED_BYTES_MIN => match compress(&message) {
-            Ok(compressed) => (1, compressed),
-            Err(status) => return failure(&status),
-        },
-        Encoding::Identity | Encoding::Gzip => (0, message),
-    };
-    let Ok(length) = u32::try_from(message.len()) else {
-        return failure(&Status::internal("grpc: the response is larger than a message can be"));
-    };
-    let copied = if message.len() <= COPY_BYTES_MAX { message.len() } else { 0 };
-    let mut first = BytesMut::with_capacity(PREFIX_BYTES + copied);
-    first.put_u8(flag);
-    first.put_u32(length);
-    first.extend_from_slice(&message[..copied]);
-    let mut response =
-        Response::new(ResponseBody::Message { first: first.freeze(), second: message.slice(copied..), done: false });
-    let headers = response.headers_mut();
+/// What comes before the message of an answer.
+pub(crate) fn head(encoding: Encoding) -> Response<()> {
+    let mut headers = HeaderMap::with_capacity(2);
     headers.insert(http::header::CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
     if encoding == Encoding::Gzip {
         headers.insert(&header::GRPC_ENCODING, HeaderValue::from_static("gzip"));
     }
-    response
+    let mut head = Response::new(());
+    *head.headers_mut() = headers;
+    head
 }
 
-/// The response that carries only a status.
-pub(crate) fn failure(status: &Status) -> Response<ResponseBody> {
-    status.clone().into_http()
+/// A message with its prefix, in two pieces; the second one may be empty.
+pub(crate) fn frame(message: Bytes, encoding: Encoding) -> Result<[Bytes; 2], Status> {
+    let (flag, message) = if encoding.compresses(&message) { (1, compress(&message)?) } else { (0, message) };
+    let length = u32::try_from(message.len())
+        .map_err(|_| Status::internal("grpc: the response is larger than a message can be"))?;
+    let (copied, second) =
+        if message.len() <= COPY_BYTES_MAX { (message, Bytes::new()) } else { (Bytes::new(), message) };
+    let mut first = Vec::with_capacity(PREFIX_BYTES + copied.len());
+    first.put_u8(flag);
+    first.put_u32(length);
+    first.extend_from_slice(&copied);
+    Ok([first.into(), second])
 }
 
-/// The answer to what is no gRPC call at all.
-pub(crate) fn plain(code: StatusCode, text: &'static str) -> Response<ResponseBody> {
-    let mut response = Response::new(ResponseBody::Text(Bytes::from_static(text.as_bytes())));
-    *response.status_mut() = code;
-    response
-}
-
-/// The body of every response of the port.
-#[derive(Default)]
-pub(crate) enum ResponseBody {
-    #[default]
-    Empty,
-    Text(Bytes),
-    /// A message with its prefix, in up to two pieces, then the trailers.
-    Message {
-        first: Bytes,
-        second: Bytes,
-        done: bool,
-    },
-    /// A service that tonic serves: health and reflection.
-    Tonic(tonic::body::Body),
-}
-
-impl Body for ResponseBody {
-    type Data = Bytes;
-    type Error = Status;
-
-    fn poll_frame(self: Pin<&mut Self>, ctx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        match self.get_mut() {
-            Self::Empty => Poll::Ready(None),
-            Self::Text(text) if text.is_empty() => Poll::Ready(None),
-            Self::Text(text) => Poll::Ready(Some(Ok(Frame::data(std::mem::take(text))))),
-            Self::Message { first, .. } if !first.is_empty() => {
-                Poll::Ready(Some(Ok(Frame::data(std::mem::take(first)))))
-            }
-            Self::Message { second, .. } if !second.is_empty() => {
-                Poll::Ready(Some(Ok(Frame::data(std::mem::take(second)))))
-            }
-            Self::Message { done: true, .. } => Poll::Ready(None),
-            Self::Message { done, .. } => {
-                *done = true;
-                let mut trailers = HeaderMap::with_capacity(1);
-                trailers.insert(&header::GRPC_STATUS, HeaderValue::from_static("0"));
-                Poll::Ready(Some(Ok(Frame::trailers(trailers))))
-            }
-            Self::Tonic(body) => Pin::new(body).poll_frame(ctx),
-        }
-    }
-
-    fn is_end_stream(&self) -> bool {
-        match self {
-            Self::Empty => true,
-            Self::Text(text) => text.is_empty(),
-            Self::Message { done, .. } => *done,
-            Self::Tonic(body) => body.is_end_stream(),
-        }
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        match self {
-            Self::Tonic(body) => body.size_hint(),
-            _ => SizeHint::default(),
-        }
-    }
+/// What comes behind it.
+pub(crate) fn trailers() -> HeaderMap {
+    let mut trailers = HeaderMap::with_capacity(1);
+    trailers.insert(&header::GRPC_STATUS, HeaderValue::from_static("0"));
+    trailers
 }
 
 #[cfg(test)]

@@ -30,7 +30,7 @@ macro_rules! table {
         /// The handler of the RPC with this name. Names are unique over all services.
         pub(crate) fn find(name: &str) -> Option<Handler> {
             let handler: Handler = match name {
-                $($name => |call, headers, body| boxed(|| run(call, headers, body, $handler)),)*
+                $($name => |call, body| boxed(|| run(call, body, $handler)),)*
                 _ => return None,
             };
             Some(handler)

@@ -2,10 +2,10 @@
 //! resolves namespaces, and passes the rest to the shard or the task queue that knows.
 //!
 //! ```text
-//! HTTP/2 ─▶ server ─▶ grpc (framing) ─▶ service ─▶ call (decode, namespace, version) ─▶ handlers
-//!                                                                                          │ Backend
-//!                                                                                          ▼
-//!                                                                     Router ─▶ history, matching
+//! server ─▶ connection ─▶ stream, grpc (framing) ─▶ service ─▶ call (decode, namespace, version) ─▶ handlers
+//!                                                                                                     │ Backend
+//!                                                                                                     ▼
+//!                                                                                Router ─▶ history, matching
 //! ```
 //!
 //! A response that history or matching has encoded goes out as it is; nothing here decodes it.
@@ -17,7 +17,9 @@ mod about;
 mod backend;
 mod call;
 mod capabilities;
+mod client;
 mod config;
+mod connection;
 mod counted;
 mod grpc;
 mod handlers;
@@ -31,6 +33,7 @@ mod request;
 mod room;
 mod server;
 mod service;
+mod stream;
 mod token;
 mod tuned;
 mod upgrade;

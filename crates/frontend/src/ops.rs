@@ -4,7 +4,6 @@ use std::convert::Infallible;
 use std::sync::OnceLock;
 
 use http::{Request, Response};
-use hyper::body::Incoming;
 use tonic::body::Body;
 use tonic::codec::CompressionEncoding;
 use tonic_health::ServingStatus;
@@ -13,7 +12,7 @@ use tonic_health::server::{HealthReporter, HealthService};
 use tower::util::BoxCloneSyncService;
 use tower::{Service as _, ServiceExt as _};
 
-use crate::grpc::ResponseBody;
+use crate::stream::RequestBody;
 
 /// The names that probes may ask for; the empty one stands for the whole server.
 const HEALTH_NAMES: [&str; 3] =
@@ -70,7 +69,7 @@ impl Ops {
     }
 
     /// `None` when the request is for none of these services.
-    pub(crate) async fn handle(&self, request: Request<Incoming>) -> Option<Response<ResponseBody>> {
+    pub(crate) async fn handle(&self, request: Request<RequestBody>) -> Option<Response<Body>> {
         let service = request.uri().path().strip_prefix('/')?.split('/').next()?;
         let inner = match service {
             HEALTH => Inner::new(self.health.clone()),
@@ -92,14 +91,14 @@ impl Ops {
     }
 }
 
-async fn run(mut inner: Inner, request: Request<Incoming>) -> Response<ResponseBody> {
+async fn run(mut inner: Inner, request: Request<RequestBody>) -> Response<Body> {
     let request = request.map(Body::new);
     let response = match inner.ready().await {
         Ok(ready) => ready.call(request).await,
         Err(never) => match never {},
     };
     match response {
-        Ok(response) => response.map(ResponseBody::Tonic),
+        Ok(response) => response,
         Err(never) => match never {},
     }
 }

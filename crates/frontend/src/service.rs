@@ -1,6 +1,6 @@
 //! [`Service`]: one table from paths to handlers, reached over HTTP/2 or in process.
 
-use std::collections::HashMap;
+use std::future::ready;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
@@ -9,20 +9,20 @@ use api::{Error, METHODS, Method as Rpc};
 use base::{Clock, Entropy, Listener};
 use bytes::Bytes;
 use cluster::SpaceLevel;
-use http::{HeaderMap, Method, Request, Response, StatusCode};
-use hyper::body::Incoming;
-use tokio::time::Instant;
+use http::HeaderMap;
+use tokio::time::{Instant, sleep_until, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use traces::{Choice, Span};
 
 use crate::about::About;
 use crate::call::{Call, Handler, State};
-use crate::counted::Counted;
-use crate::grpc::{self, Encoding, ResponseBody};
+use crate::client::{self, Client};
+use crate::counted::Series;
 use crate::limiter::Limiter;
 use crate::ops::Ops;
 use crate::parting::Parting;
+use crate::stream::Weight;
 use crate::{Backend, Config, ServeError, handlers, header, server};
 
 /// What is kept of the time that a call has, so that the reason for a failure arrives while the caller still
@@ -36,13 +36,24 @@ pub struct Service {
     inner: Arc<Inner>,
 }
 
+/// An RPC, by its place in [`METHODS`].
+#[derive(Clone, Copy)]
+pub(crate) struct Route(usize);
+
+/// What is known of an RPC before anybody calls it.
+struct Endpoint {
+    handler: Option<Handler>,
+    weight: Weight,
+    /// It is not built, and was asked for already.
+    missed: AtomicBool,
+    /// From its first call on.
+    series: OnceLock<Series>,
+}
+
 struct Inner {
     state: Arc<State>,
-    /// The index of each path in [`METHODS`] and in `handlers`.
-    paths: HashMap<&'static str, usize>,
-    handlers: Vec<Option<Handler>>,
-    /// Which of those that are not built were asked for already.
-    missed: Vec<AtomicBool>,
+    paths: foldhash::HashMap<&'static str, Route>,
+    endpoints: Vec<Endpoint>,
     ops: Ops,
     /// Whether `serve` was called.
     serving: AtomicBool,
@@ -60,9 +71,8 @@ impl Service {
         Self {
             inner: Arc::new(Inner {
                 state: Arc::new(state),
-                paths: METHODS.iter().enumerate().map(|(index, method)| (method.path, index)).collect(),
-                handlers: METHODS.iter().map(|method| handlers::find(method.name)).collect(),
-                missed: METHODS.iter().map(|_| AtomicBool::new(false)).collect(),
+                paths: METHODS.iter().enumerate().map(|(index, method)| (method.path, Route(index))).collect(),
+                endpoints: METHODS.iter().map(Endpoint::of).collect(),
                 ops: Ops::new(),
                 serving: AtomicBool::new(false),
                 welcoming: AtomicBool::new(true),
@@ -132,6 +142,18 @@ impl Service {
         &self.inner.state.config
     }
 
+    pub(crate) fn ops(&self) -> &Ops {
+        &self.inner.ops
+    }
+
+    pub(crate) fn route(&self, path: &str) -> Option<Route> {
+        self.inner.paths.get(path).copied()
+    }
+
+    pub(crate) fn weight(&self, Route(method): Route) -> Weight {
+        self.inner.endpoints[method].weight
+    }
+
     /// One call without a network: what HTTP/2 does after reading the message. `headers`
     /// is the metadata, `timeout` what the caller allows.
     ///
@@ -144,103 +166,81 @@ impl Service {
         body: Bytes,
         timeout: Option<Duration>,
     ) -> Result<Bytes, Status> {
-        let Some(&method) = self.inner.paths.get(path) else { return Err(unknown(path)) };
-        let (started, operation) = (Instant::now(), METHODS[method].name);
-        let counted = Counted::begin(operation, started);
-        let mut span = trace(&METHODS[method], headers);
-        let about = About::traced_by(&span);
-        let result = self.dispatch(method, headers, body, timeout, (started, &about)).await;
-        counted.end(about.namespace().unwrap_or(metrics::UNKNOWN), result.as_ref().err());
-        let backend = &*self.inner.state.backend;
-        about.note(&mut span, backend, result.as_ref().err());
-        let took = started.elapsed();
-        if took >= self.config().slow_call && !waits(operation) {
-            about.complain(operation, u64::try_from(took.as_millis()).unwrap_or(u64::MAX), backend);
-        }
-        result.map_err(|error| status_of(&error, operation))
+        self.call_at(self.route(path).ok_or_else(|| unknown(path))?, headers, body, timeout).await
     }
 
-    async fn dispatch(
-        &self,
-        method: usize,
+    /// The future does without the metadata.
+    pub(crate) fn call_at<'a>(
+        &'a self,
+        Route(method): Route,
         headers: &HeaderMap,
         body: Bytes,
         timeout: Option<Duration>,
-        (started, about): (Instant, &Arc<About>),
-    ) -> Result<Bytes, Error> {
-        let name = METHODS[method].name;
-        let Some(handler) = self.inner.handlers[method] else {
-            if !self.inner.missed[method].swap(true, Ordering::Relaxed) {
-                let client = headers.get(&header::CLIENT_NAME).and_then(|name| name.to_str().ok());
-                tracing::warn!(
-                    rpc = name,
-                    client,
-                    "a client asks for what is not built yet: see docs/compatibility.md"
-                );
-            }
-            return Err(Error::Unimplemented(format!("{name} is not implemented by this server.")));
-        };
-        let config = &self.inner.state.config;
-        let allowed = timeout.unwrap_or_else(|| patience(name, config)).min(config.call_timeout_max);
-        let client = headers.get(&header::CLIENT_NAME).and_then(|name| name.to_str().ok());
+    ) -> impl Future<Output = Result<Bytes, Status>> + Send + use<'a> {
+        let (endpoint, operation) = (&self.inner.endpoints[method], METHODS[method].name);
+        let counted = endpoint.series.get_or_init(|| Series::of(operation)).begin();
+        let mut span = trace(&METHODS[method], headers);
+        let (about, config) = (About::traced_by(&span), self.config());
+        let allowed = timeout.unwrap_or_else(|| patience(operation, config)).min(config.call_timeout_max);
+        let started = Instant::now();
+        let end = started + allowed;
+        let deadline = end - (allowed / ANSWER_PART).min(ANSWER_MAX);
         let call = Call {
             state: Arc::clone(&self.inner.state),
-            name,
-            about: Arc::clone(about),
+            name: operation,
+            about: Arc::clone(&about),
             tuned: OnceLock::new(),
-            deadline: started + allowed - (allowed / ANSWER_PART).min(ANSWER_MAX),
+            deadline,
             timeout,
-            written_events_only: matches!(client, Some("temporal-cli" | "temporal-ui")),
-            follows_next_run: handlers::follows_next_run(headers),
+            client: Client::of(headers),
         };
-        let (early, end) = (call.deadline, started + allowed);
-        let answer = tokio::time::timeout_at(end, handler(call, headers, body)).await;
-        let answer = answer.unwrap_or(Err(Error::DeadlineExceeded));
-        if matches!(answer, Err(Error::DeadlineExceeded | Error::TimedOut(_))) && Instant::now() >= early {
-            // That the time is over is for the caller's own clock to say, as with the official server.
-            tokio::time::sleep_until(end).await;
-        }
-        answer
-    }
-
-    /// One HTTP/2 request.
-    pub(crate) async fn handle(&self, request: Request<Incoming>) -> Response<ResponseBody> {
-        if request.method() != Method::POST {
-            return grpc::plain(StatusCode::METHOD_NOT_ALLOWED, "gRPC calls are POST requests\n");
-        }
-        let grpc_type = request.headers().get(http::header::CONTENT_TYPE).is_some_and(|value| {
-            value.as_bytes().starts_with(b"application/grpc") && !value.as_bytes().starts_with(b"application/grpc-web")
-        });
-        if !grpc_type {
-            return grpc::plain(StatusCode::UNSUPPORTED_MEDIA_TYPE, "the content type must be application/grpc\n");
-        }
-        if !self.inner.paths.contains_key(request.uri().path()) {
-            let status = unknown(request.uri().path());
-            return Box::pin(self.inner.ops.handle(request)).await.unwrap_or_else(|| grpc::failure(&status));
-        }
-        let (parts, body) = request.into_parts();
-        match self.unary(&parts, body).await {
-            Ok((message, encoding)) => grpc::response(message, encoding),
-            Err(status) => grpc::failure(&status),
+        let answer = match endpoint.handler {
+            Some(handler) => handler(call, body),
+            None => Box::pin(ready(Err(endpoint.miss(operation, headers)))),
+        };
+        async move {
+            let result = timeout_at(end, answer).await.unwrap_or(Err(Error::DeadlineExceeded));
+            if matches!(result, Err(Error::DeadlineExceeded | Error::TimedOut(_))) && Instant::now() >= deadline {
+                // That the time is over is for the caller's own clock to say, as with the official server.
+                sleep_until(end).await;
+            }
+            let took = started.elapsed();
+            counted.end(about.namespace().unwrap_or(metrics::UNKNOWN), took, result.as_ref().err());
+            let backend = &*self.inner.state.backend;
+            about.note(&mut span, backend, result.as_ref().err());
+            if took >= config.slow_call && !waits(operation) {
+                about.complain(operation, u64::try_from(took.as_millis()).unwrap_or(u64::MAX), backend);
+            }
+            result.map_err(|error| status_of(&error, operation))
         }
     }
+}
 
-    async fn unary(&self, parts: &http::request::Parts, body: Incoming) -> Result<(Bytes, Encoding), Status> {
-        let timeout = grpc::timeout(&parts.headers)?;
-        let encoding = Encoding::of_request(&parts.headers)?;
-        let config = self.config();
-        let message = grpc::read_message(body, encoding, config.limits.request_bytes_max);
-        // A request that trickles in must not hold its stream for ever.
-        let message = tokio::time::timeout(timeout.unwrap_or(config.call_timeout_max), message)
-            .await
-            .unwrap_or_else(|_| Err(Error::DeadlineExceeded.into()))?;
-        let answer = self.call(parts.uri.path(), &parts.headers, message, timeout).await?;
-        Ok((answer, encoding))
+impl Endpoint {
+    fn of(method: &Rpc) -> Self {
+        /// They go through an index. All others are alike, so that those sent one after the other begin in that order.
+        const HEAVY: [&str; 3] = ["List", "Count", "Scan"];
+        let is_heavy = HEAVY.iter().any(|prefix| method.name.starts_with(prefix));
+        Self {
+            handler: handlers::find(method.name),
+            weight: if is_heavy { Weight::Heavy } else { Weight::Light },
+            missed: AtomicBool::new(false),
+            series: OnceLock::new(),
+        }
+    }
+
+    /// It is not built. The log hears of that once.
+    fn miss(&self, rpc: &str, headers: &HeaderMap) -> Error {
+        if !self.missed.swap(true, Ordering::Relaxed) {
+            let client = client::name(headers);
+            tracing::warn!(rpc, client, "a client asks for what is not built yet: see docs/compatibility.md");
+        }
+        Error::Unimplemented(format!("{rpc} is not implemented by this server."))
     }
 }
 
 /// The words of gRPC-Go, by which clients recognise an older server.
-fn unknown(path: &str) -> Status {
+pub(crate) fn unknown(path: &str) -> Status {
     match path.strip_prefix('/').and_then(|path| path.rsplit_once('/')) {
         Some((service, method)) if METHODS.iter().any(|known| known.service == service) => {
             Status::unimplemented(format!("unknown method {method} for service {service}"))
@@ -252,7 +252,7 @@ fn unknown(path: &str) -> Status {
 
 /// Polls wait for a minute and say little: they are traced only for callers that want it.
 fn trace(method: &'static Rpc, headers: &HeaderMap) -> Span {
-    let traceparent = || headers.get("traceparent").and_then(|value| value.to_str().ok()).map(str::to_owned);
+    let traceparent = || headers.get(&header::TRACEPARENT).and_then(|value| value.to_str().ok()).map(str::to_owned);
     let choice = if method.name.starts_with("Poll") { Choice::Caller } else { Choice::Chance };
     Span::of_request(method.path.trim_start_matches('/'), traceparent, choice)
 }

@@ -4,9 +4,10 @@
 use std::cmp::Ordering;
 
 use api::Error;
-use http::HeaderMap;
+use http::{HeaderMap, HeaderName};
 
 use crate::capabilities::{SERVER_VERSION, SUPPORTED_CLIENTS};
+use crate::header;
 
 /// A semantic version; build metadata is dropped.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -19,8 +20,8 @@ struct Version<'a> {
 /// Refuses clients of a version that this server does not serve, and those that do not
 /// want a server of this version. Clients that say nothing, or are unknown, may go on.
 pub(crate) fn check(headers: &HeaderMap) -> Result<(), Error> {
-    let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
-    let (name, version) = (text("client-name"), text("client-version"));
+    let text = |name: &HeaderName| headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
+    let (name, version) = (text(&header::CLIENT_NAME), text(&header::CLIENT_VERSION));
     if name.is_empty() || version.is_empty() {
         return Ok(());
     }
@@ -35,7 +36,7 @@ pub(crate) fn check(headers: &HeaderMap) -> Result<(), Error> {
             });
         }
     }
-    let wanted = text("supported-server-versions");
+    let wanted = text(&header::SUPPORTED_SERVER_VERSIONS);
     if wanted.is_empty() {
         return Ok(());
     }

@@ -9,6 +9,8 @@ mod answers;
 mod archival;
 #[path = "suite/cases.rs"]
 mod cases;
+#[path = "suite/connections.rs"]
+mod connections;
 #[path = "suite/fake.rs"]
 mod fake;
 #[path = "suite/forwarding.rs"]

@@ -2,7 +2,10 @@
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
+use std::pin::Pin;
+use std::task::{Context, Poll};
 
+use http_body::Frame;
 use proptest::prelude::*;
 use tonic::Code;
 
@@ -28,7 +31,9 @@ fn framed(flag: u8, message: &[u8]) -> Vec<u8> {
 
 fn read(bytes: &[u8], cut: usize, encoding: Encoding, max: usize) -> Result<Bytes, Status> {
     let pieces = bytes.chunks(cut.max(1)).map(Bytes::copy_from_slice).collect();
-    futures_util::FutureExt::now_or_never(read_message(Pieces(pieces), encoding, max)).expect("never waits")
+    futures_util::FutureExt::now_or_never(super::read(Pieces(pieces), max))
+        .expect("never waits")?
+        .message(encoding, max)
 }
 
 proptest! {
@@ -79,9 +84,7 @@ fn timeouts() {
 #[test]
 fn large_messages_are_not_copied() {
     let message = Bytes::from(vec![7; COPY_BYTES_MAX + 1]);
-    let ResponseBody::Message { first, second, .. } = response(message.clone(), Encoding::Identity).into_body() else {
-        panic!("a message")
-    };
+    let [first, second] = frame(message.clone(), Encoding::Identity).expect("fits");
     assert_eq!((first.len(), second.as_ptr()), (PREFIX_BYTES, message.as_ptr()));
 }
 
@@ -89,9 +92,8 @@ fn large_messages_are_not_copied() {
 fn only_large_answers_are_compressed() {
     for (bytes, flag) in [(0, 0), (COMPRESSED_BYTES_MIN - 1, 0), (COMPRESSED_BYTES_MIN, 1)] {
         let message = Bytes::from(vec![7; bytes]);
-        let (head, body) = response(message.clone(), Encoding::Gzip).into_parts();
-        let ResponseBody::Message { first, .. } = body else { panic!("a message") };
-        assert_eq!(head.headers["grpc-encoding"], "gzip");
+        let [first, _] = frame(message.clone(), Encoding::Gzip).expect("fits");
+        assert_eq!(head(Encoding::Gzip).headers()["grpc-encoding"], "gzip");
         assert_eq!(first[0], flag, "{bytes} bytes");
         assert_eq!(read(&first, 99, Encoding::Gzip, bytes).expect("reads"), message);
     }

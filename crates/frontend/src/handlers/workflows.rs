@@ -123,7 +123,8 @@ async fn get_live_history(
     request: GetWorkflowExecutionHistoryRequest,
 ) -> Result<Bytes, Error> {
     let close_event_only = request.history_event_filter_type() == HistoryEventFilterType::CloseEvent;
-    let shown = |answer| if close_event_only && !call.follows_next_run { as_continued(answer) } else { Ok(answer) };
+    let shown =
+        |answer| if close_event_only && !call.client.follows_next_run { as_continued(answer) } else { Ok(answer) };
     if !request.wait_new_event {
         return shown(call.history(namespace, workflow_id, Request::GetHistory(request)).await?);
     }

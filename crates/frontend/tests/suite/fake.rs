@@ -35,6 +35,10 @@ pub(crate) struct Fake {
     pub(crate) answers: Mutex<VecDeque<Result<Bytes, Error>>>,
     /// Polls wait for ever.
     pub(crate) park: Mutex<bool>,
+    /// Has a clone for each that waits.
+    parked: Arc<()>,
+    /// The next request to history finds a defect.
+    pub(crate) panics: Mutex<bool>,
     /// What history answers comes at the last moment.
     pub(crate) is_late: Mutex<bool>,
     pub(crate) archives: Mutex<Archives>,
@@ -61,6 +65,10 @@ impl Fake {
 
     pub(crate) fn will_answer(&self, answer: Result<Bytes, Error>) {
         self.answers.lock().unwrap().push_back(answer);
+    }
+
+    pub(crate) fn parked(&self) -> usize {
+        Arc::strong_count(&self.parked) - 1
     }
 
     /// Nothing was passed on.
@@ -91,9 +99,12 @@ pub(crate) fn namespace(name: &str, id: &str, state: NamespaceState) -> Namespac
 #[async_trait]
 impl Backend for Fake {
     async fn history(&self, request: Box<HistoryRequest>, deadline: Instant) -> Result<HistoryResponse, Error> {
+        let panics = std::mem::take(&mut *self.panics.lock().unwrap());
+        assert!(!panics, "as it was told to");
         let may_wait = !request.at_once;
         self.history.lock().unwrap().push(*request);
         if may_wait && *self.park.lock().unwrap() {
+            let _parked = Arc::clone(&self.parked);
             std::future::pending::<()>().await;
         }
         if *self.is_late.lock().unwrap() {
@@ -105,6 +116,7 @@ impl Backend for Fake {
     async fn matching(&self, request: Box<MatchingRequest>, _: Instant) -> Result<MatchingResponse, Error> {
         self.matching.lock().unwrap().push((None, *request));
         if *self.park.lock().unwrap() {
+            let _parked = Arc::clone(&self.parked);
             std::future::pending::<()>().await;
         }
         Ok(MatchingResponse { response: Some(matching_response::Response::Body(self.answer()?)) })

@@ -46,7 +46,7 @@ async fn ask(client: &Client, name: &str, request: &impl prost::Message) -> Resu
     client.call(&path, &HeaderMap::new(), request.encode_to_vec().into(), Some(Duration::from_secs(20))).await
 }
 
-fn signal(bytes: usize) -> SignalWorkflowExecutionRequest {
+pub(crate) fn signal(bytes: usize) -> SignalWorkflowExecutionRequest {
     let payload = Payload { data: vec![b'x'; bytes], ..Default::default() };
     SignalWorkflowExecutionRequest {
         namespace: "default".into(),

@@ -1,0 +1,167 @@
+//! One connection: speaks HTTP/2, runs its calls, and asks the client to go when the connection is old or the node wants
+//! its guests to leave.
+//!
+//! ```text
+//!                 ┌─ most of them ─▶ runs here, in the connection's task
+//! request ─▶ call ┤
+//!                 └─ lists, is large, or comes in a crowd ─▶ a task of its own
+//! ```
+//! Most calls do little but wait for a shard or a task queue. Here they need no task, and what HTTP/2 knows of the
+//! connection stays in the cache of one core. The others go where they hold up nobody, so that one connection can still
+//! keep all cores busy.
+
+use std::future::poll_fn;
+use std::panic::AssertUnwindSafe;
+use std::pin::{Pin, pin};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use base::Io;
+use bytes::Bytes;
+use futures_util::future::CatchUnwind;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt as _, StreamExt as _};
+use h2::{Ping, PingPong};
+use tokio::task::unconstrained;
+use tokio::time::{Instant, Sleep, sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+use crate::call::BoxFuture;
+use crate::output::Output;
+use crate::server::Tasks;
+use crate::stream::{self, Weight};
+use crate::{Config, Service};
+
+/// What one stream of a connection may have in flight before it must wait.
+const STREAM_WINDOW_BYTES: u32 = 1 << 20;
+const CONNECTION_WINDOW_BYTES: u32 = 4 << 20;
+const HEADERS_BYTES_MAX: u32 = 16 << 10;
+
+/// Calls that have come since the connection looked last and are run by it. There are more when it cannot keep up.
+const CALLS_PER_TURN_MAX: usize = 128;
+
+/// Why a connection is over before its client has closed it.
+#[derive(Debug, thiserror::Error)]
+enum Broken {
+    #[error(transparent)]
+    Http2(#[from] h2::Error),
+    #[error("the client does not answer")]
+    Silent,
+    #[error("its calls have not ended in time")]
+    Overdue,
+}
+
+struct Connection {
+    service: Service,
+    tasks: Tasks,
+    http2: h2::server::Connection<Output<Box<dyn Io>>, Bytes>,
+    /// One that panics ends alone, as it would in a task.
+    calls: FuturesUnordered<CatchUnwind<AssertUnwindSafe<BoxFuture<'static, ()>>>>,
+    keepalive: Keepalive,
+}
+
+/// Finds out that a client is gone which has not said so.
+struct Keepalive {
+    pings: PingPong,
+    interval: Duration,
+    timeout: Duration,
+    /// When the last call came, or the last answer to a ping.
+    heard: Instant,
+    is_asked: bool,
+    alarm: Pin<Box<Sleep>>,
+}
+
+/// Until the connection is closed. Calls that are still under way end with it.
+pub(crate) async fn serve(io: Box<dyn Io>, service: Service, tasks: Tasks, shutdown: CancellationToken) {
+    let _connected = crate::counted::connected();
+    if let Err(error) = run(io, service, tasks, &shutdown).await {
+        tracing::debug!(%error, "a connection broke");
+    }
+}
+
+async fn run(io: Box<dyn Io>, service: Service, tasks: Tasks, shutdown: &CancellationToken) -> Result<(), Broken> {
+    let (config, parting) = (service.config().clone(), service.parting());
+    let old = sleep(config.connection_age_max);
+    let handshake = h2::server::Builder::new()
+        .initial_window_size(STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+        .max_header_list_size(HEADERS_BYTES_MAX)
+        .max_concurrent_streams(config.streams_per_connection_max)
+        .handshake(Output::new(io));
+    let mut http2 = timeout(config.keepalive_interval, handshake).await.map_err(|_| Broken::Silent)??;
+    let keepalive = Keepalive::new(http2.ping_pong().expect("taken once"), &config);
+    let mut connection = Connection { service, tasks, http2, calls: FuturesUnordered::new(), keepalive };
+    tokio::select! {
+        biased;
+        ended = poll_fn(|ctx| connection.poll(ctx)) => return ended,
+        () = shutdown.cancelled() => {}
+        () = parting.cancelled() => {}
+        () = old => {}
+    }
+    connection.http2.graceful_shutdown();
+    timeout(config.connection_age_grace, poll_fn(|ctx| connection.poll(ctx))).await.unwrap_or(Err(Broken::Overdue))
+}
+
+impl Connection {
+    fn poll(&mut self, ctx: &mut Context<'_>) -> Poll<Result<(), Broken>> {
+        self.poll_calls(ctx);
+        let mut came = 0;
+        while let Poll::Ready(accepted) = self.http2.poll_accept(ctx) {
+            let Some((request, caller)) = accepted.transpose()? else { return Poll::Ready(Ok(())) };
+            came += 1;
+            match stream::begin(&self.service, &self.tasks, request, caller) {
+                (Weight::Light, call) if came <= CALLS_PER_TURN_MAX => {
+                    self.calls.push(AssertUnwindSafe(call).catch_unwind());
+                }
+                (_, call) => self.tasks.spawn(call),
+            }
+        }
+        if came > 0 {
+            self.keepalive.heard = Instant::now();
+            self.poll_calls(ctx);
+        }
+        self.keepalive.poll(ctx).map(Err)
+    }
+
+    /// Each that can go on does. With tokio's budget for one task, most would be tried in vain.
+    fn poll_calls(&mut self, ctx: &mut Context<'_>) {
+        let all = poll_fn(|ctx| {
+            while ready!(self.calls.poll_next_unpin(ctx)).is_some() {}
+            Poll::Ready(())
+        });
+        let _ = pin!(unconstrained(all)).poll_unpin(ctx);
+    }
+}
+
+impl Keepalive {
+    fn new(pings: PingPong, config: &Config) -> Self {
+        let (interval, timeout) = (config.keepalive_interval, config.keepalive_timeout);
+        Self { pings, interval, timeout, heard: Instant::now(), is_asked: false, alarm: Box::pin(sleep(interval)) }
+    }
+
+    /// Ready when the client is gone.
+    fn poll(&mut self, ctx: &mut Context<'_>) -> Poll<Broken> {
+        loop {
+            if self.is_asked
+                && let Poll::Ready(pong) = self.pings.poll_pong(ctx)
+            {
+                if let Err(error) = pong {
+                    return Poll::Ready(error.into());
+                }
+                (self.is_asked, self.heard) = (false, Instant::now());
+            }
+            ready!(self.alarm.poll_unpin(ctx));
+            let (now, silent_at) = (Instant::now(), self.heard + self.interval);
+            if self.is_asked {
+                return Poll::Ready(Broken::Silent);
+            } else if now < silent_at {
+                self.alarm.as_mut().reset(silent_at);
+            } else if let Err(error) = self.pings.send_ping(Ping::opaque()) {
+                return Poll::Ready(error.into());
+            } else {
+                self.is_asked = true;
+                self.alarm.as_mut().reset(now + self.timeout);
+            }
+        }
+    }
+}
