@@ -20,6 +20,7 @@ mod repeat;
 mod traced;
 
 use std::collections::BTreeSet;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -124,7 +125,7 @@ impl Router {
     /// request whose outcome is unknown is not repeated here, unless that is exact.
     ///
     /// A request that names no run and has to wait is bound to one first, see [`bind`].
-    pub async fn history(&self, mut request: Box<HistoryRequest>, deadline: Instant) -> Result<HistoryResponse, Error> {
+    pub async fn history(&self, request: Box<HistoryRequest>, deadline: Instant) -> Result<HistoryResponse, Error> {
         let Some(cell) = u16::try_from(request.cell).ok().and_then(Cell::new) else {
             return Err(Error::Internal(format!("there is no cell {}", request.cell)));
         };
@@ -132,6 +133,15 @@ impl Router {
         if self.inner.peers.is_none() && self.inner.replicas.get(shard).is_some_and(|replica| replica.is_settled()) {
             return self.history_here(request, deadline).await;
         }
+        Box::pin(self.history_in_cluster(shard, request, deadline)).await
+    }
+
+    async fn history_in_cluster(
+        &self,
+        shard: ShardId,
+        mut request: Box<HistoryRequest>,
+        deadline: Instant,
+    ) -> Result<HistoryResponse, Error> {
         request.can_bind = bind::names_no_run(&request);
         let unbound = request.can_bind.then(|| request.clone());
         let response = self.history_at_leader(shard, request, deadline).await?;
@@ -152,7 +162,7 @@ impl Router {
         deadline: Instant,
     ) -> Result<HistoryResponse, Error> {
         let repeat = Repeat::of_history(&request);
-        let answer = Box::pin(self.at_leader(shard, Body::History(request), repeat, deadline));
+        let answer = pin!(self.at_leader(shard, Body::History(request), repeat, deadline));
         match self.with_majority(shard, answer).await? {
             Body::HistoryResponse(response) => Ok(response),
             _ => Err(Error::Internal("an answer of another kind".to_owned())),
@@ -196,7 +206,7 @@ impl Router {
         let mut body = Body::Matching(request);
         let mut waits = Waits::new(deadline);
         loop {
-            if !self.inner.services.liveness.view().live.contains(&node) {
+            if !self.is_alive(node) {
                 return Err(unavailable("the node is not alive"));
             }
             let (result, kept) = peers.call(node, body, deadline).await;
@@ -273,6 +283,10 @@ impl Router {
         self.inner.replicas.map.shards().to_vec()
     }
 
+    fn is_alive(&self, node: NodeId) -> bool {
+        self.inner.services.liveness.view().live.contains(&node)
+    }
+
     /// The nodes whose majority decides for a shard, as far as this one knows.
     fn voters(&self, shard: ShardId) -> BTreeSet<NodeId> {
         match self.inner.replicas.get(shard) {
@@ -344,7 +358,7 @@ impl Router {
             let is_following = hint.is_some();
             let known = || match current.map_or(Target::Nobody, |role| target(role, self.inner.this)) {
                 Target::Here(term) => Target::Here(term),
-                Target::Node(leader) if self.live_nodes().contains(&leader) => Target::Node(leader),
+                Target::Node(leader) if self.is_alive(leader) => Target::Node(leader),
                 Target::Nobody if current.is_some() && attempt < PATIENCE => Target::Nobody,
                 // A replica that nobody leads for long, or that was led by a node that is gone, may have been left behind.
                 _ => elsewhere.guess(shard, attempt, &self.live_nodes()).map_or(Target::Nobody, Target::Node),

@@ -129,12 +129,6 @@ impl Connection {
         let _ = self.outbox.push_control(Frame { body: Some(body), ..Frame::default() }.encode_to_vec().into());
     }
 
-    /// An answer that must not wait for room.
-    pub(super) fn tell_answer(&self, id: u64, body: Body) {
-        let frame = Frame { id, answer: true, timeout: None, body: Some(body) };
-        let _ = self.outbox.push_control(frame.encode_to_vec().into());
-    }
-
     pub(super) async fn answer(&self, id: u64, body: Body, deadline: Instant) {
         let mut frame = Frame { id, answer: true, timeout: None, body: Some(body) };
         let mut encoded = frame.encode_to_vec();
@@ -263,7 +257,7 @@ impl Connection {
                 }
             }
             input.reserve(READ_BYTES);
-            match reader.read_buf(&mut input).await {
+            match served.until(reader.read_buf(&mut input)).await {
                 Ok(0) => return "end of stream".to_owned(),
                 Ok(_) => self.note_heard(),
                 Err(error) => return error.to_string(),

@@ -1,7 +1,12 @@
 //! The requests that a peer sent and that are being worked on. They end when they are
 //! answered, cancelled, past their deadline, or when the connection ends.
+//!
+//! What only waits for a shard, a task queue or a replica does so in the task of the connection, which spares it one of its
+//! own and a way to another core and back. Other work gets a task, and so does what comes in a crowd.
 
 use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
@@ -10,8 +15,11 @@ use api::Error;
 use api::internal::frame::Body;
 use api::internal::{Frame, Gossip, NodeBeat, RaftMessage, Rumour};
 use consensus::TransportError;
+use futures_util::future::{AbortHandle, Abortable, BoxFuture};
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt as _, StreamExt as _};
 use prost::Message;
-use tokio::task::{AbortHandle, JoinSet};
+use tokio::task::{JoinSet, unconstrained};
 use tokio::time::{Instant, timeout_at};
 
 use super::connection::Connection;
@@ -28,18 +36,40 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(3600);
 /// The service must be done a little earlier than the caller stops waiting, so that a
 /// poll that ends empty is not taken for a lost answer.
 const ANSWER_MARGIN_MAX: Duration = Duration::from_millis(50);
+/// Requests that have come at once and are run by the connection. There are more when it cannot keep up.
+const HERE_PER_TURN_MAX: usize = 128;
 
 pub(crate) struct Served {
     connection: Arc<Connection>,
-    /// Each task returns its request's id. Dropping the set aborts them all.
+    /// Each returns its request's id. Dropping them ends them all.
+    here: FuturesUnordered<BoxFuture<'static, u64>>,
     tasks: JoinSet<u64>,
+    /// Since those that are here ran last.
+    came: usize,
     /// What the peer may cancel. Raft requests are left to finish.
     cancellable: BTreeMap<u64, AbortHandle>,
 }
 
 impl Served {
     pub(crate) fn new(connection: Arc<Connection>) -> Self {
-        Self { connection, tasks: JoinSet::new(), cancellable: BTreeMap::new() }
+        Self { connection, here: FuturesUnordered::new(), tasks: JoinSet::new(), came: 0, cancellable: BTreeMap::new() }
+    }
+
+    /// Works on the requests until `event`.
+    pub(crate) async fn until<T>(&mut self, event: impl Future<Output = T>) -> T {
+        self.came = 0;
+        let work = poll_fn(|context| {
+            while let Poll::Ready(Some(id)) = self.here.poll_next_unpin(context) {
+                self.cancellable.remove(&id);
+            }
+            Poll::Pending
+        });
+        tokio::select! {
+            biased;
+            // With tokio's budget for one task, most of them would be tried in vain.
+            never = unconstrained(work) => never,
+            happened = event => happened,
+        }
     }
 
     /// Starts working on a frame that is not an answer. Never waits for the work itself.
@@ -70,21 +100,23 @@ impl Served {
         }
     }
 
+    fn len(&self) -> usize {
+        self.here.len() + self.tasks.len()
+    }
+
+    fn run_here(&mut self, work: BoxFuture<'static, u64>) {
+        self.came += 1;
+        if self.came <= HERE_PER_TURN_MAX {
+            self.here.push(work);
+        } else {
+            self.tasks.spawn(work);
+        }
+    }
+
     fn reap(&mut self) {
         while let Some(finished) = self.tasks.try_join_next() {
-            match finished {
-                Ok(id) => {
-                    self.cancellable.remove(&id);
-                }
-                Err(error) if error.is_panic() => {
-                    let id = self.cancellable.iter().find(|(_, task)| task.id() == error.id()).map(|(&id, _)| id);
-                    if let Some(id) = id {
-                        self.cancellable.remove(&id);
-                        let error = Error::Internal("the request failed by a defect of the server".to_owned());
-                        self.connection.tell_answer(id, Body::Error(error.into()));
-                    }
-                }
-                Err(_) => {}
+            if let Ok(id) = finished {
+                self.cancellable.remove(&id);
             }
         }
     }
@@ -111,7 +143,7 @@ impl Served {
     /// enter their group's queue in order; the rest of the work is a task.
     async fn raft(&mut self, id: u64, message: RaftMessage, services: &Services) {
         let RaftMessage { group, body } = message;
-        if self.tasks.len() >= SERVED_RAFT_MAX {
+        if self.len() >= SERVED_RAFT_MAX {
             answer_raft(&self.connection, id, group, Err(TransportError::Unreachable("overloaded".to_owned())));
             return;
         }
@@ -119,38 +151,48 @@ impl Served {
             Some(handler) => handler.handle(group, body),
             None => Box::pin(async { Err(TransportError::Unreachable("starting".to_owned())) }),
         };
-        let first = std::future::poll_fn(|context| Poll::Ready(work.as_mut().poll(context))).await;
+        let first = poll_fn(|context| Poll::Ready(work.as_mut().poll(context))).await;
         match first {
             Poll::Ready(result) => answer_raft(&self.connection, id, group, result),
             Poll::Pending => {
                 let connection = Arc::clone(&self.connection);
-                self.tasks.spawn(async move {
-                    let result = work.await;
-                    answer_raft(&connection, id, group, result);
+                self.run_here(Box::pin(async move {
+                    if let Ok(result) = AssertUnwindSafe(work).catch_unwind().await {
+                        answer_raft(&connection, id, group, result);
+                    }
                     id
-                });
+                }));
             }
         }
     }
 
     fn call(&mut self, id: u64, body: Body, deadline: Instant, timeout: Duration, services: &Services) {
-        let work = if self.tasks.len() >= SERVED_MAX {
+        let only_waits = matches!(body, Body::History(_) | Body::Matching(_));
+        let work = if self.len() >= SERVED_MAX {
             Box::pin(std::future::ready(Err(overloaded())))
         } else {
             services.start(body, deadline - (timeout / 10).min(ANSWER_MARGIN_MAX))
         };
         let connection = Arc::clone(&self.connection);
         let in_progress = services.count_served();
-        let task = self.tasks.spawn(async move {
+        let (cancel, cancelled) = AbortHandle::new_pair();
+        self.cancellable.insert(id, cancel);
+        let work = Box::pin(async move {
+            let work = Abortable::new(AssertUnwindSafe(work).catch_unwind(), cancelled);
             // Past the deadline nobody waits for an answer.
-            if let Ok(result) = timeout_at(deadline, work).await {
-                let body = result.unwrap_or_else(|error| Body::Error(error.into()));
+            if let Ok(Ok(result)) = timeout_at(deadline, work).await {
+                let defect = || Error::Internal("the request failed by a defect of the server".to_owned());
+                let body = result.unwrap_or_else(|_| Err(defect())).unwrap_or_else(|error| Body::Error(error.into()));
                 connection.answer(id, body, deadline).await;
             }
             drop(in_progress);
             id
         });
-        self.cancellable.insert(id, task);
+        if only_waits {
+            self.run_here(work);
+        } else {
+            self.tasks.spawn(work);
+        }
     }
 }
 

@@ -51,9 +51,9 @@ impl Router {
     }
 
     fn dead_majority(&self, shard: ShardId) -> Option<Vec<NodeId>> {
-        let live = self.live_nodes();
+        let view = self.inner.services.liveness.view();
         let voters = self.voters(shard);
-        let dead: Vec<NodeId> = voters.iter().copied().filter(|node| !live.contains(node)).collect();
+        let dead: Vec<NodeId> = voters.iter().copied().filter(|node| !view.live.contains(node)).collect();
         (!dead.is_empty() && 2 * dead.len() >= voters.len()).then_some(dead)
     }
 }

@@ -453,6 +453,7 @@ impl HistoryService for FakeHistory {
         }
         match namespace {
             "silent" => std::future::pending().await,
+            "panics" => panic!("as it was told to"),
             "refuses" => Err(Error::FailedPrecondition("because".to_owned())),
             "binds" => self.bind(&request).await,
             _ => Ok(HistoryResponse { body: self.node.0.to_string().into(), ..HistoryResponse::default() }),

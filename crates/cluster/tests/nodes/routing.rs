@@ -60,6 +60,30 @@ async fn a_call_that_is_dropped_is_cancelled_at_the_other_node() {
 }
 
 #[tokio::test]
+async fn a_crowd_of_calls_arrives_and_is_cancelled() {
+    const CROWD: usize = 1000;
+    let cluster = Cluster::start(2).await;
+    cluster.everyone_sees(&[1, 2]).await;
+    let (router, parked) = (cluster.at(1).node.router(), &cluster.at(2).matching.parked);
+    let polls = (0..CROWD).map(|_| router.matching_at(NodeId(2), poll(0, "parks"), deadline()));
+    tokio::select! {
+        results = futures_util::future::join_all(polls) => panic!("{:?}", results[0]),
+        () = until("the polls to park", || parked.load(Ordering::SeqCst) == CROWD) => {}
+    }
+    until("the polls to leave", || parked.load(Ordering::SeqCst) == 0).await;
+}
+
+#[tokio::test]
+async fn a_call_that_panics_at_the_other_node_ends_alone() {
+    let cluster = Cluster::start(2).await;
+    let leader = cluster.leader(ShardId(1)).await;
+    let router = cluster.at(3 - leader).node.router();
+    let failed = router.history(start(ShardId(1), "panics"), deadline()).await;
+    assert!(matches!(failed, Err(Error::Internal(_))), "{failed:?}");
+    router.history(start(ShardId(1), ""), deadline()).await.unwrap();
+}
+
+#[tokio::test]
 async fn silence_ends_at_the_deadline() {
     let cluster = Cluster::start(2).await;
     let leader = cluster.leader(ShardId(1)).await;
