@@ -52,6 +52,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         // A request is as large as the largest kind of request.
         .boxed(".perpetuo.internal.v1.Frame.body.history")
         .boxed(".perpetuo.internal.v1.Frame.body.matching")
+        .boxed(".perpetuo.internal.v1.MatchingResponse.response.query")
         .boxed(".perpetuo.internal.v1.StartChild.request")
         .boxed(".perpetuo.internal.v1.ChildClosed.closing_event")
         .boxed(".perpetuo.internal.v1.StartScheduled.request")

@@ -17,7 +17,7 @@ use cluster::{HistoryService, Hosted, Namespaces, Place, Router, bind};
 use consensus::Group;
 use storage::Kv;
 use tokio::sync::mpsc::error::TrySendError;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
@@ -172,11 +172,12 @@ fn pass_panic(ended: Result<(), JoinError>) {
 impl HistoryService for Handle {
     async fn call(&self, request: Box<HistoryRequest>, deadline: Instant) -> Result<HistoryResponse, Error> {
         let is_repeatable = cluster::is_repeatable(&request);
+        // The future of every call would have room for the largest kind, were these not boxed.
         let answer = match &request.request {
             Some(Request::GetHistory(_)) => self.read_history(request, deadline).await,
-            Some(Request::Query(_)) => self.query(request, deadline).await,
+            Some(Request::Query(_)) => Box::pin(self.query(request, deadline)).await,
             Some(Request::Update(_) | Request::PollUpdate(_) | Request::UpdateWithStart(_)) => {
-                self.update(request, deadline).await
+                Box::pin(self.update(request, deadline)).await
             }
             _ => self.ask(request, QueryQueue::StickyFirst, deadline).await.and_then(response),
         };
@@ -189,18 +190,10 @@ impl Handle {
     async fn ask(&self, request: Box<HistoryRequest>, queue: QueryQueue, deadline: Instant) -> Result<Answer, Error> {
         let cell = u16::try_from(request.cell).ok().and_then(Cell::new);
         let cell = cell.ok_or_else(|| Error::Internal("a request without a valid cell".into()))?;
-        let mut link = self.link(cell)?;
-        let patience = deadline.min(Instant::now() + LEADER_WAIT);
-        let inputs = loop {
-            let now = link.borrow_and_update().clone();
-            match now {
-                Link::Leading(inputs) => break inputs,
-                Link::Elsewhere(hint) => return Err(Error::NotLeader { hint }),
-                Link::Waiting => {}
-            }
-            if !matches!(timeout_at(patience, link.changed()).await, Ok(Ok(()))) {
-                return Err(Error::NotLeader { hint: None });
-            }
+        let inputs = match self.link(cell, |link| link.borrow().clone())? {
+            Link::Leading(inputs) => inputs,
+            Link::Elsewhere(hint) => return Err(Error::NotLeader { hint }),
+            Link::Waiting => Box::pin(until_leading(self.link(cell, Clone::clone)?, deadline)).await?,
         };
         let (reply, answer) = oneshot::channel();
         let ask = Ask { request, queue };
@@ -212,11 +205,11 @@ impl Handle {
         within(deadline, answer).await?.unwrap_or_else(|_| Err(error::outcome_unknown()))
     }
 
-    fn link(&self, cell: Cell) -> Result<watch::Receiver<Link>, Error> {
+    fn link<T>(&self, cell: Cell, look: impl FnOnce(&watch::Receiver<Link>) -> T) -> Result<T, Error> {
         let shards = self.inner.shards.read().expect("no panic while held");
         let index = shards.partition_point(|shard| shard.cells.start <= cell.index());
         let shard = index.checked_sub(1).map(|index| &shards[index]).filter(|shard| shard.cells.contains(cell));
-        shard.map(|shard| shard.link.clone()).ok_or(Error::NotLeader { hint: None })
+        shard.map(|shard| look(&shard.link)).ok_or(Error::NotLeader { hint: None })
     }
 
     /// How long a reader waits, as operators of the namespace want it.
@@ -244,6 +237,21 @@ impl Handle {
             if timeout_at(give_up, wake).await.is_err() {
                 return Ok(HistoryResponse { body: empty, ..HistoryResponse::default() });
             }
+        }
+    }
+}
+
+async fn until_leading(mut link: watch::Receiver<Link>, deadline: Instant) -> Result<mpsc::Sender<Input>, Error> {
+    let patience = deadline.min(Instant::now() + LEADER_WAIT);
+    loop {
+        let now = link.borrow_and_update().clone();
+        match now {
+            Link::Leading(inputs) => return Ok(inputs),
+            Link::Elsewhere(hint) => return Err(Error::NotLeader { hint }),
+            Link::Waiting => {}
+        }
+        if !matches!(timeout_at(patience, link.changed()).await, Ok(Ok(()))) {
+            return Err(Error::NotLeader { hint: None });
         }
     }
 }

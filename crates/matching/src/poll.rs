@@ -10,7 +10,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::Error;
-use api::internal::{HistoryRequest, HistoryResponse, StartActivityTask, StartWorkflowTask, history_request};
+use api::internal::{
+    HistoryRequest, HistoryResponse, PartitionKey, StartActivityTask, StartWorkflowTask, history_request,
+};
 use base::cell_of;
 use bytes::Bytes;
 use cluster::FusedTask;
@@ -31,12 +33,23 @@ use crate::query::query_answer;
 use crate::state::{Ask, Delivery, Held, Limits, Start, Waiter, Work, exhausted};
 use crate::{Config, Handle};
 
+/// Who polls where.
+pub(crate) struct Poll {
+    pub(crate) partition: PartitionKey,
+    /// The same, for maps.
+    pub(crate) key: Key,
+    pub(crate) namespace: String,
+    /// What its frontend calls it; 0 when it has no name.
+    pub(crate) id: u64,
+    pub(crate) ask: Arc<Ask>,
+}
+
 /// A poll's place in its queue. Dropping it gives everything back.
 struct Ticket<'a> {
     handle: &'a Handle,
     key: &'a Key,
     poll_id: u64,
-    ask: Arc<Ask>,
+    ask: &'a Arc<Ask>,
     poller: PollerId,
     /// The poll's end in the matcher's time.
     end: Duration,
@@ -62,18 +75,10 @@ enum Started {
 
 impl Handle {
     /// The encoded public poll response; empty when no task came in time.
-    pub(crate) async fn poll(
-        &self,
-        key: Key,
-        namespace: &str,
-        poll_id: u64,
-        ask: Ask,
-        deadline: Instant,
-    ) -> Result<Bytes, Error> {
-        let ask = Arc::new(ask);
-        let answer = self.await_task((&key, poll_id), namespace, &ask, deadline).await?;
+    pub(crate) async fn poll(&self, poll: &Poll, deadline: Instant) -> Result<Bytes, Error> {
+        let answer = self.await_task(poll, deadline).await?;
         while answer.is_empty()
-            && let Some(wait) = self.tasks_before(&key, &ask)
+            && let Some(wait) = self.tasks_before(&poll.key, &poll.ask)
             && Instant::now() < deadline
         {
             sleep(wait).await;
@@ -91,26 +96,21 @@ impl Handle {
         state.partitions.get(key)?.served.wait(worker, now)
     }
 
-    async fn await_task(
-        &self,
-        (key, poll_id): (&Key, u64),
-        namespace: &str,
-        ask: &Arc<Ask>,
-        deadline: Instant,
-    ) -> Result<Bytes, Error> {
+    async fn await_task(&self, poll: &Poll, deadline: Instant) -> Result<Bytes, Error> {
+        let Poll { partition, key, namespace, .. } = poll;
         let config = &self.inner.config;
         let arrived = Instant::now();
         let last = deadline.checked_sub(config.long_poll_margin).unwrap_or(arrived);
-        let patience = self.inner.upstream.long_poll(namespace, &key.to_proto()).unwrap_or(config.long_poll);
+        let patience = self.inner.upstream.long_poll(namespace, partition).unwrap_or(config.long_poll);
         let end = (arrived + patience).min(last);
         if end <= arrived {
             return Ok(Bytes::new());
         }
-        let Some(mut ticket) = self.enter((key, poll_id), namespace, Arc::clone(ask), end - arrived)? else {
+        let Some(mut ticket) = self.enter(poll, end - arrived)? else {
             return Ok(Bytes::new());
         };
         // Asked after parking: if the partition moves later, this poll is among those ended.
-        let owned = self.inner.upstream.owns(&key.to_proto());
+        let owned = self.inner.upstream.owns(partition);
         let end = if owned { end } else { end.min(arrived + config.misrouted_poll) };
         loop {
             let (answer, matched, fused) = match ticket.wait(end).await {
@@ -157,13 +157,8 @@ impl Handle {
     }
 
     /// Parks a new poll; `None` when its worker has announced its shutdown.
-    fn enter<'a>(
-        &'a self,
-        (key, poll_id): (&'a Key, u64),
-        namespace: &str,
-        ask: Arc<Ask>,
-        wait: Duration,
-    ) -> Result<Option<Ticket<'a>>, Error> {
+    fn enter<'a>(&'a self, poll: &'a Poll, wait: Duration) -> Result<Option<Ticket<'a>>, Error> {
+        let Poll { key, namespace, ask, .. } = poll;
         let now = self.now();
         let config = &self.inner.config;
         let seen = ask.seen(self.inner.clock.now());
@@ -191,7 +186,7 @@ impl Handle {
         let mut ticket = Ticket {
             handle: self,
             key,
-            poll_id,
+            poll_id: poll.id,
             ask,
             poller,
             end: now + wait,
@@ -213,29 +208,7 @@ impl Handle {
         namespace: &str,
         deadline: Instant,
     ) -> Result<HistoryResponse, Error> {
-        let task = start.task.clone();
-        let request_id = start.request_id.clone().unwrap_or_default();
-        let cell = cell_of(&task.namespace_id, &task.workflow_id).index().into();
-        let namespace_id = task.namespace_id.clone();
-        let request = match ask {
-            Ask::Workflow(poll) => history_request::Request::StartWorkflowTask(StartWorkflowTask {
-                task: Some(task),
-                request_id,
-                poll: Some(poll.clone()),
-            }),
-            Ask::Activity(poll) => history_request::Request::StartActivityTask(StartActivityTask {
-                task: Some(task),
-                request_id,
-                poll: Some(poll.clone()),
-            }),
-        };
-        let request = Box::new(HistoryRequest {
-            namespace_id,
-            namespace: namespace.to_owned(),
-            cell,
-            request: Some(request),
-            ..HistoryRequest::default()
-        });
+        let request = start_request(ask, start, namespace);
         let deadline = deadline.min(Instant::now() + self.inner.config.start_timeout);
         // The router gives up at the deadline by itself; this holds should it not.
         timeout_at(deadline, self.inner.upstream.history(request, deadline))
@@ -250,7 +223,7 @@ impl Ticket<'_> {
         let (deliver, inbox) = oneshot::channel();
         self.inbox = inbox;
         self.serving = None;
-        let payload = Waiter { poll_id: self.poll_id, deliver, ask: Arc::clone(&self.ask) };
+        let payload = Waiter { poll_id: self.poll_id, deliver, ask: Arc::clone(self.ask) };
         self.handle.step(self.key, Input::Park { poller: self.poller, deadline: self.end, payload });
         self.was_waiting = self.inbox.is_empty();
     }
@@ -288,7 +261,7 @@ impl Ticket<'_> {
             Work::Query { id, task } => Started::Answer(query_answer(self.handle, self.key, *id, task)),
             Work::Start(start) => {
                 start.request_id.get_or_insert_with(|| self.handle.inner.entropy.uuid());
-                judge(self.handle.start(&self.ask, start, namespace, deadline).await, &self.handle.inner.config)
+                judge(self.handle.start(self.ask, start, namespace, deadline).await, &self.handle.inner.config)
             }
         };
         let held = self.held.take()?;
@@ -339,7 +312,7 @@ impl Ticket<'_> {
     /// Protobuf messages merge when joined, so the decision is simply appended.
     fn with_decision(&self, answer: &Bytes, poll_request_delta_suggestion: i32) -> Bytes {
         let decision = Some(PollerScalingDecision { poll_request_delta_suggestion });
-        let tail = match &*self.ask {
+        let tail = match &**self.ask {
             Ask::Workflow(_) => {
                 PollWorkflowTaskQueueResponse { poller_scaling_decision: decision, ..Default::default() }
                     .encode_to_vec()
@@ -378,7 +351,8 @@ impl Drop for Ticket<'_> {
                 slot.served.leave(self.ask.worker_instance_key(), now);
             }
         }
-        let mut unsettled = vec![state.step(self.key, Input::Leave { poller: self.poller }, now)];
+        let left = state.step(self.key, Input::Leave { poller: self.poller }, now);
+        let mut unsettled = Vec::new();
         for task in self.held.take().into_iter().chain(undelivered) {
             unsettled.push(state.step(self.key, Input::Return { task, rest_until: None }, now));
         }
@@ -387,10 +361,33 @@ impl Drop for Ticket<'_> {
             unsettled.push(state.step(self.key, task, now));
         }
         drop(state);
-        for effects in unsettled {
+        for effects in std::iter::once(left).chain(unsettled) {
             self.handle.settle(effects);
         }
     }
+}
+
+fn start_request(ask: &Ask, start: &Start, namespace: &str) -> Box<HistoryRequest> {
+    let (task, request_id) = (Some(start.task.clone()), start.request_id.clone().unwrap_or_default());
+    let request = match ask {
+        Ask::Workflow(poll) => history_request::Request::StartWorkflowTask(StartWorkflowTask {
+            task,
+            request_id,
+            poll: Some(poll.clone()),
+        }),
+        Ask::Activity(poll) => history_request::Request::StartActivityTask(StartActivityTask {
+            task,
+            request_id,
+            poll: Some(poll.clone()),
+        }),
+    };
+    Box::new(HistoryRequest {
+        namespace_id: start.task.namespace_id.clone(),
+        namespace: namespace.to_owned(),
+        cell: cell_of(&start.task.namespace_id, &start.task.workflow_id).index().into(),
+        request: Some(request),
+        ..HistoryRequest::default()
+    })
 }
 
 /// A task is only ever dropped when its shard says that it is gone: what matching has

@@ -10,8 +10,8 @@ use api::Error;
 use api::internal::matching_request::Request;
 use api::internal::matching_response::Response;
 use api::internal::{
-    CancelPolls, HistoryRequest, MatchingRequest, MatchingResponse, OfferTasks, OfferTasksResponse, PartitionKey,
-    StickyQueueUnavailable, TaskRef, history_request,
+    CancelPolls, DispatchQuery, HistoryRequest, MatchingRequest, MatchingResponse, OfferTasks, OfferTasksResponse,
+    PartitionKey, StickyQueueUnavailable, TaskRef, history_request,
 };
 use async_trait::async_trait;
 use base::{Clock, Entropy, NodeId, Timestamp, cell_of};
@@ -27,6 +27,7 @@ use tracing::{debug, warn};
 use crate::count;
 use crate::key::Key;
 use crate::matcher::{Input, Place, PollerId, Rank};
+use crate::poll::Poll;
 use crate::registry::{Bounds, Registry};
 use crate::state::{Ask, Effects, GoneWorker, Host, Limits, State, Step, start_task};
 use crate::statistics::Backlog;
@@ -156,41 +157,13 @@ impl Service {
 #[async_trait]
 impl MatchingService for Handle {
     async fn call(&self, request: Box<MatchingRequest>, deadline: Instant) -> Result<MatchingResponse, Error> {
-        let MatchingRequest { namespace_id, namespace, partition, poll_id, request } = *request;
-        let key = || partition.clone().map(Key::from).ok_or_else(|| defect("a request without a partition"));
-        let response = match request.ok_or_else(|| defect("an empty request"))? {
-            Request::Offer(offer) => Response::Offer(self.offer(&key()?, &namespace, offer)),
-            Request::PollWorkflow(poll) => {
-                Response::Body(self.poll(key()?, &namespace, poll_id, Ask::Workflow(poll), deadline).await?)
+        let response = match self.take(*request)? {
+            Taken::Done(response) => response,
+            Taken::Poll(poll) => Response::Body(self.poll(&poll, deadline).await?),
+            Taken::Query(query) => {
+                let (key, namespace, query) = *query;
+                Response::Query(Box::new(Box::pin(self.dispatch_query(key, &namespace, query, deadline)).await?))
             }
-            Request::PollActivity(poll) => {
-                Response::Body(self.poll(key()?, &namespace, poll_id, Ask::Activity(poll), deadline).await?)
-            }
-            Request::DispatchQuery(query) => {
-                Response::Query(self.dispatch_query(key()?, &namespace, query, deadline).await?)
-            }
-            Request::RespondQuery(respond) => {
-                self.respond_query(respond)?;
-                Response::Body(Bytes::new())
-            }
-            Request::Describe(describe) => {
-                let partition = partition.ok_or_else(|| defect("a request without a partition"))?;
-                Response::Body(self.describe(partition, &describe))
-            }
-            Request::CancelPolls(cancel) => {
-                match cancel.poll_id {
-                    0 => self.cancel_polls(&namespace_id, &cancel),
-                    poll_id => self.cancel_poll(&key()?, poll_id),
-                }
-                Response::Body(Bytes::new())
-            }
-            Request::RecordHeartbeat(request) => {
-                self.registry().record(&namespace_id, request.worker_heartbeat, self.now());
-                Response::Body(Bytes::new())
-            }
-            Request::ListWorkers(request) => encoded(&self.registry().list(&namespace_id, &request)?),
-            Request::CountWorkers(request) => encoded(&self.registry().count(&namespace_id, &request)?),
-            Request::DescribeWorker(request) => encoded(&self.registry().describe(&namespace_id, request)?),
         };
         Ok(MatchingResponse { response: Some(response) })
     }
@@ -205,7 +178,48 @@ impl MatchingService for Handle {
     }
 }
 
+/// What is left of a request when all is done that needs no waiting. Small: a parked poll has room for it.
+enum Taken {
+    Done(Response),
+    Poll(Box<Poll>),
+    Query(Box<(Key, String, DispatchQuery)>),
+}
+
 impl Handle {
+    fn take(&self, request: MatchingRequest) -> Result<Taken, Error> {
+        let MatchingRequest { namespace_id, namespace, partition, poll_id, request } = request;
+        let partition = || partition.ok_or_else(|| defect("a request without a partition"));
+        let ask = match request.ok_or_else(|| defect("an empty request"))? {
+            Request::PollWorkflow(poll) => Ask::Workflow(poll),
+            Request::PollActivity(poll) => Ask::Activity(poll),
+            Request::DispatchQuery(query) => {
+                return Ok(Taken::Query(Box::new((partition()?.into(), namespace, query))));
+            }
+            Request::Offer(offer) => {
+                return Ok(Taken::Done(Response::Offer(self.offer(partition()?, &namespace, offer))));
+            }
+            Request::RespondQuery(respond) => return self.respond_query(respond).map(|()| body(Bytes::new())),
+            Request::Describe(describe) => return Ok(body(self.describe(partition()?, &describe))),
+            Request::CancelPolls(cancel) => {
+                match cancel.poll_id {
+                    0 => self.cancel_polls(&namespace_id, &cancel),
+                    poll_id => self.cancel_poll(&partition()?.into(), poll_id),
+                }
+                return Ok(body(Bytes::new()));
+            }
+            Request::RecordHeartbeat(request) => {
+                self.registry().record(&namespace_id, request.worker_heartbeat, self.now());
+                return Ok(body(Bytes::new()));
+            }
+            Request::ListWorkers(request) => return Ok(encoded(&self.registry().list(&namespace_id, &request)?)),
+            Request::CountWorkers(request) => return Ok(encoded(&self.registry().count(&namespace_id, &request)?)),
+            Request::DescribeWorker(request) => return Ok(encoded(&self.registry().describe(&namespace_id, request)?)),
+        };
+        let partition = partition()?;
+        let key = partition.clone().into();
+        Ok(Taken::Poll(Box::new(Poll { partition, key, namespace, id: poll_id, ask: Arc::new(ask) })))
+    }
+
     /// The matcher's time.
     pub(crate) fn now(&self) -> Duration {
         self.inner.origin.elapsed()
@@ -238,10 +252,11 @@ impl Handle {
         effects
     }
 
-    fn offer(&self, key: &Key, namespace: &str, offer: OfferTasks) -> OfferTasksResponse {
-        if !self.inner.upstream.owns(&key.to_proto()) {
+    fn offer(&self, partition: PartitionKey, namespace: &str, offer: OfferTasks) -> OfferTasksResponse {
+        if !self.inner.upstream.owns(&partition) {
             return OfferTasksResponse::default();
         }
+        let key = &Key::from(partition);
         let now = self.now();
         let config = &self.inner.config;
         let mut state = self.lock();
@@ -445,8 +460,12 @@ fn told_backlog(offer: &OfferTasks) -> BTreeMap<Rank, Backlog> {
     backlog
 }
 
-fn encoded(message: &impl Message) -> Response {
-    Response::Body(message.encode_to_vec().into())
+fn body(body: Bytes) -> Taken {
+    Taken::Done(Response::Body(body))
+}
+
+fn encoded(message: &impl Message) -> Taken {
+    body(message.encode_to_vec().into())
 }
 
 /// The parked polls of one worker, in all queues of its namespace, and who they said they are.

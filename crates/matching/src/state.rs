@@ -216,9 +216,9 @@ pub(crate) struct Slot {
 impl Slot {
     /// One input and everything that follows from it without waiting.
     fn step(&mut self, input: Step, now: Duration, effects: &mut Effects) {
-        let mut inputs = VecDeque::from([input]);
+        let (mut first, mut inputs) = (Some(input), VecDeque::new());
         let mut outputs = Vec::new();
-        while let Some(input) = inputs.pop_front() {
+        while let Some(input) = first.take().or_else(|| inputs.pop_front()) {
             self.matcher.step(input, now, &mut outputs);
             for output in outputs.drain(..) {
                 inputs.extend(self.act(output, now, effects));

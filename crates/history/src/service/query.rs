@@ -109,7 +109,7 @@ impl Handle {
             ..MatchingRequest::default()
         };
         match within(deadline, self.inner.router.matching(Box::new(request), deadline)).await?? {
-            MatchingResponse { response: Some(Response::Query(answer)) } => Ok(answer),
+            MatchingResponse { response: Some(Response::Query(answer)) } => Ok(*answer),
             _ => Err(Error::Internal("an answer of the wrong kind".into())),
         }
     }

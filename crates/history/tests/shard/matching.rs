@@ -140,7 +140,7 @@ impl MatchingService for FakeMatching {
             Request::DispatchQuery(query) => {
                 let task = PollWorkflowTaskQueueResponse::decode(query.task).expect("a poll response");
                 let answer = state.querier.as_ref().and_then(|querier| querier(&partition, task));
-                Response::Query(DispatchQueryResponse { no_poller: answer.is_none(), answer })
+                Response::Query(Box::new(DispatchQueryResponse { no_poller: answer.is_none(), answer }))
             }
             other => panic!("history does not ask {other:?}"),
         };

@@ -692,7 +692,7 @@ async fn a_query_is_answered_by_the_worker_that_gets_it() {
         let respond = Request::RespondQuery(RespondQuery { token: Some(token), request: Some(request.clone()) });
         bed.call(key(WF, false), respond.clone()).await.unwrap();
         let expected = DispatchQueryResponse { answer: Some(request), no_poller: false };
-        assert_eq!(asked.await, Ok(Response::Query(expected)));
+        assert_eq!(asked.await, Ok(Response::Query(Box::new(expected))));
         let again = bed.call(key(WF, false), respond).await;
         assert!(matches!(again, Err(Error::NotFound(_))));
     })
@@ -702,7 +702,7 @@ async fn a_query_is_answered_by_the_worker_that_gets_it() {
 #[tokio::test(start_paused = true)]
 async fn a_query_without_a_worker_says_so() {
     with_service(|bed| async move {
-        let no_poller = Ok(Response::Query(DispatchQueryResponse { answer: None, no_poller: true }));
+        let no_poller = Ok(Response::Query(Box::new(DispatchQueryResponse { answer: None, no_poller: true })));
         let started = Instant::now();
         assert_eq!(bed.call(key(WF, true), query()).await, no_poller);
         assert_eq!(started.elapsed(), Duration::ZERO);
