@@ -25,6 +25,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .compile_well_known_types()
         .extern_path(".temporal.api", "::temporalio_protos::temporal::api")
         .extern_path(".google.protobuf", "::prost_types")
+        // An event takes 2 KB however little it says, and a run is made and copied without one.
+        .boxed(".perpetuo.execution.v1.Run.start_event")
         .compile_fds(compiler.file_descriptor_set())?;
     Ok(())
 }

@@ -2,15 +2,17 @@
 
 use std::collections::BTreeSet;
 
+use base::Term;
 use bytes::{Bytes, BytesMut};
 use openraft::EntryPayload;
 use openraft::entry::RaftEntry;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
-use prost::Message;
+use prost::encoding::{WireType, encode_key, encode_varint, key_len};
+use prost::{Message, length_delimiter_len};
 use storage::{Batch, LogEntry, Op};
 
-use crate::Proposal;
 use crate::types::{Command, Entry, LogId, Membership, StoredMembership, TypeConfig, Vote, log_id};
+use crate::{Fence, Proposal};
 
 /// The generated messages.
 #[expect(unreachable_pub, clippy::doc_markdown, reason = "generated")]
@@ -36,6 +38,7 @@ impl From<DecodeError> for std::io::Error {
 }
 
 impl proto::Op {
+    #[cfg(test)]
     pub(crate) fn from_op(op: Op) -> Self {
         match op {
             Op::Put { key, value } => Self { key, value: Some(value), end: None },
@@ -54,24 +57,26 @@ impl proto::Op {
 }
 
 /// Encodes a proposal as the log entry it will become.
-pub(crate) fn encode_proposal(proposal: Proposal) -> Command {
+pub(crate) fn encode_proposal(proposal: &Proposal) -> Command {
     encode_epoch_change(proposal, None)
 }
 
 /// The same, and a new shard epoch from here on.
-pub(crate) fn encode_epoch_change(proposal: Proposal, next_epoch: Option<u64>) -> Command {
-    let term = proposal.fence.term.0;
-    let entry = proto::Entry {
-        term,
-        membership: None,
-        proposal: Some(proto::Proposal {
-            seq: proposal.fence.seq,
-            shard_epoch: proposal.fence.shard_epoch,
-            ops: proposal.batch.ops.into_iter().map(proto::Op::from_op).collect(),
-            next_epoch,
-        }),
-    };
-    Command { term, bytes: encode(&entry) }
+pub(crate) fn encode_epoch_change(proposal: &Proposal, next_epoch: Option<u64>) -> Command {
+    /// `Entry.proposal`.
+    const PROPOSAL: u32 = 3;
+    let Fence { term: Term(term), seq, shard_epoch } = proposal.fence;
+    let entry = proto::Entry { term, membership: None, proposal: None };
+    // Messages that are joined are merged.
+    let (head, ops) = (proto::Proposal { seq, shard_epoch, ops: Vec::new(), next_epoch }, proposal.writes.encoded());
+    let length = head.encoded_len() + ops.len();
+    let mut bytes = Vec::with_capacity(entry.encoded_len() + key_len(PROPOSAL) + length_delimiter_len(length) + length);
+    entry.encode_raw(&mut bytes);
+    encode_key(PROPOSAL, WireType::LengthDelimited, &mut bytes);
+    encode_varint(length as u64, &mut bytes);
+    head.encode_raw(&mut bytes);
+    bytes.extend_from_slice(ops);
+    Command { term, bytes: bytes.into() }
 }
 
 /// A decoded proposal: its fence without the term, and its writes.

@@ -150,7 +150,7 @@ impl Group {
             }
         }
         let _awake = self.shared.sleeper.hold();
-        self.shared.pipeline.submit(&self.shared.raft, fence.seq, codec::encode_proposal(proposal))
+        self.shared.pipeline.submit(&self.shared.raft, fence.seq, codec::encode_proposal(&proposal))
     }
 
     /// The sequence number with which to go on in `term`, for a proposer that starts anew
@@ -247,6 +247,12 @@ impl Group {
         self.shared.store.applied.borrow().shard_epoch
     }
 
+    /// Up to where the log is applied to the local KV.
+    #[must_use]
+    pub fn applied_index(&self) -> u64 {
+        self.shared.store.applied.borrow().log_id.map_or(0, |id| id.index)
+    }
+
     #[must_use]
     pub fn status(&self) -> GroupStatus {
         let metrics = self.shared.raft.metrics();
@@ -255,7 +261,7 @@ impl Group {
             role: *self.shared.role.borrow(),
             last_log_index: metrics.last_log_index.unwrap_or(0),
             committed_index: metrics.local_committed.map_or(0, |id| id.index),
-            applied_index: self.shared.store.applied.borrow().log_id.map_or(0, |id| id.index),
+            applied_index: self.applied_index(),
             fenced: self.shared.store.fenced.load(Ordering::Relaxed),
             asleep: self.shared.sleeper.trust().is_some(),
             copies: self.shared.store.copies.status(),

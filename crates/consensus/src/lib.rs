@@ -36,6 +36,7 @@ mod tenure;
 mod tests;
 mod transport;
 mod types;
+mod writes;
 
 pub use copy::CopyStatus;
 pub use group::{Group, GroupStatus, ProposeError, Proposed, Role};
@@ -47,3 +48,4 @@ pub use recover::{RecoverError, Remains, Takeover, remains, take_over};
 pub use replica::ReplicaId;
 pub use tenure::Tenure;
 pub use transport::{RaftHandler, Transport, TransportError};
+pub use writes::Writes;

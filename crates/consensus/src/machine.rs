@@ -214,6 +214,8 @@ impl Machine {
         if self.store.observer.is_some() {
             pending.batch.ops.extend(decided.batch.ops.iter().cloned());
             pending.observed.push((at.index, decided.batch));
+        } else if pending.batch.ops.is_empty() {
+            pending.batch = decided.batch;
         } else {
             pending.batch.ops.extend(decided.batch.ops);
         }

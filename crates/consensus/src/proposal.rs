@@ -1,7 +1,8 @@
 //! What a group replicates.
 
 use base::Term;
-use storage::Batch;
+
+use crate::Writes;
 
 /// Proof that a batch was evaluated on the state it will be applied to. Checked again
 /// at apply on every replica; a mismatch turns the entry into a counted no-op.
@@ -19,5 +20,5 @@ pub struct Fence {
 #[derive(Clone, Debug)]
 pub struct Proposal {
     pub fence: Fence,
-    pub batch: Batch,
+    pub writes: Writes,
 }

@@ -1,7 +1,7 @@
 //! THE CORE: what a workflow does when something happens to it, as pure functions.
 //!
 //! ```text
-//!   &State, Command, now, &Limits ──▶ decide ──▶ Decision { changes, tasks, reply, new_run }
+//!   &State, Command, now, &Limits ──▶ decide ──▶ Decision { changes, state, rows, tasks, reply, new_run }
 //!   &mut State, &Change           ──▶ apply
 //! ```
 //!

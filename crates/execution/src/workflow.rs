@@ -67,10 +67,7 @@ pub fn decide(state: &State, command: Command, now: Timestamp, limits: &Limits) 
         Command::KeepWorkflowTask => held::keep(&mut step),
         // Done above.
         Command::ReleaseBuffered => Reply::Empty,
-        Command::CompleteWorkflowTask(command) => {
-            let before = step.state.clone();
-            completion::complete(&mut step, &before, *command)?
-        }
+        Command::CompleteWorkflowTask(command) => completion::complete(&mut step, state, *command)?,
         Command::FailWorkflowTask(command) => workflow_task::fail_by_worker(&mut step, *command)?,
         Command::StartActivityTask(command) => worker::start(&mut step, &command),
         Command::ReturnActivityTask(command) => worker::give_back(&mut step, &command),
@@ -111,5 +108,5 @@ pub fn decide(state: &State, command: Command, now: Timestamp, limits: &Limits) 
         Command::ChildClosed(command) => child::closed(&mut step, &command)?,
         Command::FinishErrand(command) => errand_request::finish(&mut step, *command),
     };
-    Ok(end::within_limits(state, &mut step, completes_task, reply))
+    Ok(end::within_limits(state, step, completes_task, reply))
 }

@@ -79,11 +79,10 @@ impl Run {
 
     fn step(&mut self, command: Command) -> (Reply, Cost) {
         let decision = decide(&self.state, command, self.now, &self.limits).expect("accepted");
-        let mut touched = std::collections::BTreeSet::new();
+        let touched: std::collections::BTreeSet<_> = decision.rows.iter().cloned().collect();
         let mut cost = Cost::default();
         for change in &decision.changes {
             apply(&mut self.state, change);
-            touched.extend(self.state.touched(change));
             if let Change::Event(event) = change {
                 cost.events += 1;
                 cost.event_bytes += event.encoded_len();

@@ -1,6 +1,10 @@
 //! How a workflow and one of its runs are addressed inside a shard.
 
+use std::cmp::Ordering;
+use std::fmt;
 use std::hash::{Hash, Hasher};
+use std::ops::Deref;
+use std::sync::{Arc, OnceLock};
 
 use base::{Cell, NamespaceId, RunId, WorkflowId, cell_of};
 
@@ -25,7 +29,7 @@ impl WorkflowKey {
     }
 
     pub(crate) fn run(&self, run_id: &str) -> RunKey {
-        RunKey { workflow: self.clone(), run_id: run_id.into() }
+        RunKey::new(self.clone(), run_id.into())
     }
 
     /// The schedule with this id, in tables and books of what is to be done, which know runs only. No run of a
@@ -48,11 +52,16 @@ impl Hash for WorkflowKey {
     }
 }
 
-/// One run of a workflow.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) struct RunKey {
+/// One run of a workflow. A step hands it to a dozen tables and queues: clones share their ids, know each other without
+/// comparing them, and encode them once.
+#[derive(Clone)]
+pub(crate) struct RunKey(Arc<RunIds>);
+
+pub(crate) struct RunIds {
     pub(crate) workflow: WorkflowKey,
     pub(crate) run_id: RunId,
+    /// As they stand in the keys of rows.
+    pub(crate) encoded: OnceLock<Vec<u8>>,
 }
 
 /// What a key stands for.
@@ -64,12 +73,53 @@ pub(crate) enum Kind {
 }
 
 impl RunKey {
+    pub(crate) fn new(workflow: WorkflowKey, run_id: RunId) -> Self {
+        Self(Arc::new(RunIds { workflow, run_id, encoded: OnceLock::new() }))
+    }
+
     pub(crate) fn kind(&self) -> Kind {
         match self.run_id.as_str() {
             id if id.starts_with(SCHEDULE_PREFIX) => Kind::Schedule,
             id if id.starts_with(BATCH_PREFIX) => Kind::Batch,
             _ => Kind::Workflow,
         }
+    }
+}
+
+impl Deref for RunKey {
+    type Target = RunIds;
+
+    fn deref(&self) -> &RunIds {
+        &self.0
+    }
+}
+
+impl PartialEq for RunKey {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0) || self.run_id == other.run_id && self.workflow == other.workflow
+    }
+}
+
+impl Eq for RunKey {}
+
+impl Ord for RunKey {
+    fn cmp(&self, other: &Self) -> Ordering {
+        if Arc::ptr_eq(&self.0, &other.0) {
+            return Ordering::Equal;
+        }
+        (&self.workflow, &self.run_id).cmp(&(&other.workflow, &other.run_id))
+    }
+}
+
+impl PartialOrd for RunKey {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl fmt::Debug for RunKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("RunKey").field("workflow", &self.workflow).field("run_id", &self.run_id).finish()
     }
 }
 

@@ -28,6 +28,7 @@ mod input;
 mod kinds;
 mod leader;
 mod limits;
+mod news;
 mod query;
 mod readers;
 mod reads;

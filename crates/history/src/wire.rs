@@ -1,7 +1,7 @@
 //! Protobuf by hand where it saves decoding: history goes from the store to the wire as
 //! it is. A message may be put together from encoded pieces in any order of its fields.
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 use prost::Message;
 use prost::encoding::{WireType, decode_key, decode_varint, encode_key, encode_varint, encoded_len_varint, key_len};
 use temporalio_protos::temporal::api::history::v1::HistoryEvent;
@@ -18,16 +18,17 @@ pub(crate) const TASK_OF_COMPLETION: u32 = 1;
 pub(crate) const TASK_OF_START: u32 = 2;
 
 /// The events as an encoded `History`, that can be joined with others.
-pub(crate) fn encode_history<'a>(events: impl Iterator<Item = &'a HistoryEvent> + Clone) -> Bytes {
-    let length = |event: &HistoryEvent| {
-        let inner = event.encoded_len();
-        key_len(HISTORY_EVENTS) + encoded_len_varint(inner as u64) + inner
-    };
-    let mut bytes = BytesMut::with_capacity(events.clone().map(length).sum());
-    for event in events {
-        prost::encoding::message::encode(HISTORY_EVENTS, event, &mut bytes);
+pub(crate) fn encode_history<'a>(events: impl Iterator<Item = &'a HistoryEvent>) -> Bytes {
+    // Finding a length is half of the work of encoding.
+    let events: Vec<_> = events.map(|event| (event, event.encoded_len())).collect();
+    let length = events.iter().map(|(_, inner)| key_len(HISTORY_EVENTS) + encoded_len_varint(*inner as u64) + inner);
+    let mut bytes = Vec::with_capacity(length.sum());
+    for (event, inner) in events {
+        encode_key(HISTORY_EVENTS, WireType::LengthDelimited, &mut bytes);
+        encode_varint(inner as u64, &mut bytes);
+        event.encode_raw(&mut bytes);
     }
-    bytes.freeze()
+    bytes.into()
 }
 
 /// `take` events of an encoded `History`, after the first `skip`; as a part of its bytes. None
@@ -51,14 +52,14 @@ fn pass_event(rest: &mut &[u8]) -> Option<()> {
 pub(crate) fn with_field(message: &impl Message, field: u32, pieces: &[Bytes]) -> Bytes {
     let inner: usize = pieces.iter().map(Bytes::len).sum();
     let outer = message.encoded_len() + key_len(field) + encoded_len_varint(inner as u64) + inner;
-    let mut bytes = BytesMut::with_capacity(outer);
-    message.encode(&mut bytes).expect("the buffer grows");
+    let mut bytes = Vec::with_capacity(outer);
+    message.encode_raw(&mut bytes);
     encode_key(field, WireType::LengthDelimited, &mut bytes);
     encode_varint(inner as u64, &mut bytes);
     for piece in pieces {
-        bytes.put_slice(piece);
+        bytes.extend_from_slice(piece);
     }
-    bytes.freeze()
+    bytes.into()
 }
 
 #[cfg(test)]

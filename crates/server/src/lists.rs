@@ -77,7 +77,7 @@ impl Rows for HistoryRows {
     }
 
     fn info(&self, run: &Run, value: &[u8]) -> Option<WorkflowExecutionInfo> {
-        decoded(VisibleRows::info(&to(run), value)).ok()
+        VisibleRows::decoded(to(run), value).ok()
     }
 }
 

@@ -199,7 +199,7 @@ impl Service {
             return Err(not_leader(*self.role.borrow()));
         };
         let fence = Fence { term: *term, seq: *next_seq, shard_epoch: self.group.shard_epoch() };
-        match self.group.propose(Proposal { fence, batch }).await {
+        match self.group.propose(Proposal { fence, writes: batch.into() }).await {
             Ok(proposed) => {
                 *next_seq += 1;
                 self.group.applied(proposed.index).await;

@@ -29,7 +29,11 @@ async fn write(cluster: &Cluster, shard: ShardId, name: &str) {
         {
             let mut batch = Batch::default();
             batch.put(key(shard, name), &b"value"[..]);
-            if group.propose(Proposal { fence: Fence { term, seq, shard_epoch: 1 }, batch }).await.is_ok() {
+            if group
+                .propose(Proposal { fence: Fence { term, seq, shard_epoch: 1 }, writes: batch.into() })
+                .await
+                .is_ok()
+            {
                 return;
             }
         }

@@ -9,7 +9,7 @@ use super::*;
 use crate::Fence;
 
 fn bytes() -> impl Strategy<Value = Bytes> {
-    proptest::collection::vec(any::<u8>(), 0..20).prop_map(Bytes::from)
+    proptest::collection::vec(any::<u8>(), 0..200).prop_map(Bytes::from)
 }
 
 fn op() -> impl Strategy<Value = Op> {
@@ -23,14 +23,26 @@ fn op() -> impl Strategy<Value = Op> {
 proptest! {
     #[test]
     fn proposals_survive(term: u64, seq: u64, shard_epoch: u64, index: u64, ops in proptest::collection::vec(op(), 0..8)) {
-        let proposal = Proposal { fence: Fence { term: Term(term), seq, shard_epoch }, batch: Batch { ops: ops.clone() } };
-        let entry = Entry::new(log_id(term, index), EntryPayload::Normal(encode_proposal(proposal)));
+        let proposal = Proposal { fence: Fence { term: Term(term), seq, shard_epoch }, writes: Batch { ops: ops.clone() }.into() };
+        let entry = Entry::new(log_id(term, index), EntryPayload::Normal(encode_proposal(&proposal)));
         let stored = encode_entry(entry.clone());
         let read = decode_entry(stored.index, stored.payload).unwrap();
         prop_assert_eq!(&read, &entry);
         let EntryPayload::Normal(command) = read.payload else { panic!("not a proposal") };
         let decided = decode_proposal(&command).unwrap();
         prop_assert_eq!((decided.seq, decided.shard_epoch, decided.batch.ops), (seq, shard_epoch, ops));
+    }
+
+    /// They are put together by hand, and read by programs that are older.
+    #[test]
+    fn proposals_are_the_messages_that_they_are_said_to_be(
+        term: u64, seq: u64, shard_epoch: u64, next_epoch: Option<u64>, ops in proptest::collection::vec(op(), 0..8),
+    ) {
+        let proposal = Proposal { fence: Fence { term: Term(term), seq, shard_epoch }, writes: Batch { ops: ops.clone() }.into() };
+        let read = proto::Entry::decode(encode_epoch_change(&proposal, next_epoch).bytes).unwrap();
+        let ops = ops.into_iter().map(proto::Op::from_op).collect();
+        let proposal = Some(proto::Proposal { seq, shard_epoch, ops, next_epoch });
+        prop_assert_eq!(read, proto::Entry { term, membership: None, proposal });
     }
 
     #[test]

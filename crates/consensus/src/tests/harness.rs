@@ -291,7 +291,7 @@ pub(super) fn put(key: &str, value: &str) -> Batch {
 }
 
 pub(super) fn proposal(term: Term, seq: u64, batch: Batch) -> Proposal {
-    Proposal { fence: Fence { term, seq, shard_epoch: 1 }, batch }
+    Proposal { fence: Fence { term, seq, shard_epoch: 1 }, writes: batch.into() }
 }
 
 /// Timing of the tests: the defaults, but no checkpoint unless the test asks for one.

@@ -1,5 +1,6 @@
 //! What a command leads to.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use base::RunId;
@@ -11,13 +12,17 @@ use temporalio_protos::temporal::api::workflowservice::v1 as wf;
 use crate::Rejection;
 use crate::workflow::command::WorkflowTaskToken;
 use crate::workflow::state::updates::UpdateStage;
-use crate::workflow::state::{Change, State, Task};
+use crate::workflow::state::{Change, RowKey, State, Task};
 
 /// The outcome of a command: the changes to replicate, what to do after they are
 /// committed, and the answer to give then.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub struct Decision {
     pub changes: Vec<Change>,
+    /// With the changes folded in. Deciding has done that anyway.
+    pub state: Arc<State>,
+    /// What the changes touched, some of them more than once.
+    pub rows: Vec<RowKey>,
     pub tasks: Vec<Task>,
     pub reply: Reply,
     /// A run that begins in the same batch (continue-as-new, retry, cron).
@@ -27,10 +32,8 @@ pub struct Decision {
 #[derive(Clone, Debug)]
 pub struct NewRun {
     pub run_id: RunId,
-    /// The state before `changes`.
-    pub initial: Box<State>,
-    pub changes: Vec<Change>,
-    pub tasks: Vec<Task>,
+    /// Its first one, which begins with [`State::new`].
+    pub decision: Decision,
 }
 
 /// The answer, given once the changes are committed.
@@ -76,8 +79,8 @@ pub struct WorkflowTaskStarted {
     pub history_first_event_id: i64,
     /// Events before this id are written; what follows is in `tail`.
     pub history_next_event_id: i64,
-    /// Events of this task that are not written yet.
-    pub tail: Vec<HistoryEvent>,
+    /// Events of this task that are not written yet. Each takes 2 KB, and was made in its box.
+    pub tail: Vec<Box<HistoryEvent>>,
     /// What the completion's token must carry.
     pub token: WorkflowTaskToken,
 }

@@ -2,6 +2,7 @@
 //! is decided, so that later rules see the effect of earlier ones.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use base::Timestamp;
 use rpds::RedBlackTreeSetSync;
@@ -12,9 +13,12 @@ use crate::Limits;
 use crate::policy::duration;
 use crate::workflow::decision::{Decision, NewRun, Reply};
 use crate::workflow::draft::draft;
-use crate::workflow::state::{Change, Errand, Note, Soft, State, Task, apply, options};
+use crate::workflow::state::{Change, Errand, Note, RowKey, Soft, State, Task, apply, options};
 use crate::workflow::tasks::buffer;
 use crate::workflow::tasks::workflow_task::speculative;
+
+/// What most steps do not exceed.
+const CHANGES_USUAL: usize = 8;
 
 pub(crate) struct Step<'a> {
     pub(crate) state: State,
@@ -22,6 +26,7 @@ pub(crate) struct Step<'a> {
     pub(crate) limits: &'a Limits,
     pub(crate) new_run: Option<Box<NewRun>>,
     changes: Vec<Change>,
+    rows: Vec<RowKey>,
     /// Activities that may have to be offered, by scheduled event id.
     offered: Vec<i64>,
     /// What was under way at other runs.
@@ -38,7 +43,8 @@ impl<'a> Step<'a> {
             now,
             limits,
             new_run: None,
-            changes: Vec::new(),
+            changes: Vec::with_capacity(CHANGES_USUAL),
+            rows: Vec::with_capacity(2 * CHANGES_USUAL),
             offered: Vec::new(),
             errands_before,
             stamps_before,
@@ -109,8 +115,8 @@ impl<'a> Step<'a> {
     }
 
     /// What was decided, once there is nothing more to decide.
-    pub(crate) fn finish(&mut self, reply: Reply) -> Decision {
-        buffer::enforce_limits(self);
+    pub(crate) fn finish(mut self, reply: Reply) -> Decision {
+        buffer::enforce_limits(&mut self);
         if let Some(retention) = self.limits.retention
             && self.state.is_closed()
             && self.state.core.retention.is_none()
@@ -120,25 +126,28 @@ impl<'a> Step<'a> {
         }
         let state = &self.state;
         let scheduled = stamps(state) != self.stamps_before;
-        let workflow = state.workflow_task_ref().filter(|_| scheduled).map(Task::Workflow);
-        let mut seen = BTreeSet::new();
-        self.offered.retain(|id| seen.insert(*id));
+        let workflow = scheduled.then(|| state.workflow_task_ref()).flatten().map(Task::Workflow);
+        if self.offered.len() > 1 {
+            let mut seen = BTreeSet::new();
+            self.offered.retain(|id| seen.insert(*id));
+        }
         let activities = self.offered.iter().filter_map(|id| state.activity_task_ref(*id)).map(Task::Activity);
         let errands = state.outgoing.errands.iter().filter(|errand| !self.errands_before.contains(errand));
         let errands = errands.copied().map(Task::Errand);
         let tasks = workflow.into_iter().chain(activities).chain(errands).collect();
-        Decision { changes: std::mem::take(&mut self.changes), tasks, reply, new_run: self.new_run.take() }
+        let Self { changes, state, rows, new_run, .. } = self;
+        Decision { changes, state: Arc::new(state), rows, tasks, reply, new_run }
     }
 
     /// The finished step of a run that begins.
-    pub(crate) fn into_new_run(mut self) -> NewRun {
+    pub(crate) fn into_new_run(self) -> NewRun {
         let run_id = self.state.run.run_id.as_str().into();
-        let decision = self.finish(Reply::Empty);
-        NewRun { run_id, initial: Box::new(State::new()), changes: decision.changes, tasks: decision.tasks }
+        NewRun { run_id, decision: self.finish(Reply::Empty) }
     }
 
     fn change(&mut self, change: Change) {
         apply(&mut self.state, &change);
+        self.state.note_touched(&change, &mut self.rows);
         self.changes.push(change);
     }
 }

@@ -43,7 +43,7 @@ impl Driver {
                 self.events.push(event.event_type());
             }
         }
-        for key in decision.changes.iter().flat_map(|change| self.state.touched(change)) {
+        for key in decision.rows {
             assert_eq!(RowKey::from_bytes(&key.to_bytes()), Some(key.clone()));
             match self.state.encode_row(&key) {
                 Some(bytes) => self.rows.insert(key, bytes),

@@ -385,7 +385,7 @@ impl Runner {
     }
 
     fn new_run(&self, run: &NewRun) -> String {
-        let body = self.changes(&run.changes) + &lines(run.tasks.iter().map(task));
+        let body = self.changes(&run.decision.changes) + &lines(run.decision.tasks.iter().map(task));
         format!("new run {}\n{}", run.run_id, lines(body.lines().map(|line| format!("  {line}"))))
     }
 

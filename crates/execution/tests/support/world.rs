@@ -46,7 +46,7 @@ impl World {
         assert_same(&decided, &again);
         let decision = decided?;
         let before = self.state.clone();
-        self.apply(&decision.changes);
+        self.apply(&decision);
         self.check(&before, &decision.changes, &decision.tasks);
         if let Some(run) = &decision.new_run {
             self.succeeded_by(run);
@@ -62,11 +62,10 @@ impl World {
 
     /// The run that the decision began, at the same time.
     pub(crate) fn succeeded_by(&self, run: &NewRun) -> Self {
-        let mut next =
-            Self { state: (*run.initial).clone(), now: self.now, limits: self.limits.clone(), ..Self::new() };
+        let mut next = Self { now: self.now, limits: self.limits.clone(), ..Self::new() };
         let before = next.state.clone();
-        next.apply(&run.changes);
-        next.check(&before, &run.changes, &run.tasks);
+        next.apply(&run.decision);
+        next.check(&before, &run.decision.changes, &run.decision.tasks);
         next
     }
 
@@ -89,16 +88,16 @@ impl World {
         new
     }
 
-    fn apply(&mut self, changes: &[Change]) {
-        let mut touched = Vec::new();
+    fn apply(&mut self, decision: &Decision) {
+        let Decision { changes, state, rows, .. } = decision;
         for change in changes {
             apply(&mut self.state, change);
-            touched.extend(self.state.touched(change));
             if let Change::Event(event) = change {
                 self.history.push((**event).clone());
             }
         }
-        for key in touched {
+        assert!(**state == self.state, "a decision tells the fold of its changes: {state:#?} {:#?}", self.state);
+        for key in rows.iter().cloned() {
             match self.state.encode_row(&key) {
                 Some(bytes) => self.rows.insert(key, bytes),
                 None => self.rows.remove(&key),
@@ -119,6 +118,7 @@ impl World {
         let decoded = self.decoded();
         assert!(decoded == durable, "the rows are the state: {decoded:#?} {durable:#?}");
         self.check_tasks(before, tasks);
+        check_list_row(&self.state);
         if before.status() != WorkflowExecutionStatus::Running && before.next_event_id() > 1 {
             let events = changes.iter().any(|change| matches!(change, Change::Event(_)));
             assert!(!events, "a closed run stays closed");
@@ -165,7 +165,7 @@ fn assert_same(first: &Result<Decision, Rejection>, second: &Result<Decision, Re
         (Ok(first), Ok(second)) => {
             assert_eq!(first.changes, second.changes, "the same input gives the same decision");
             assert_eq!(first.tasks, second.tasks);
-            let new_run = |decision: &Decision| decision.new_run.as_ref().map(|run| run.changes.clone());
+            let new_run = |decision: &Decision| decision.new_run.as_ref().map(|run| run.decision.changes.clone());
             assert_eq!(new_run(first), new_run(second));
             let bytes = |decision: &Decision| events_of(decision);
             assert_eq!(bytes(first), bytes(second), "byte for byte");
@@ -183,4 +183,24 @@ fn events_of(decision: &Decision) -> Vec<usize> {
             _ => None,
         })
         .collect()
+}
+
+/// Lists show what a description does, less what changes with every step.
+#[expect(deprecated, reason = "descriptions still tell it")]
+fn check_list_row(state: &State) {
+    use prost::Message as _;
+    use temporalio_protos::temporal::api::workflow::v1::WorkflowExecutionInfo;
+    if state.next_event_id() == 1 {
+        return;
+    }
+    let mut listed = WorkflowExecutionInfo::decode(&state.list_row()[..]).expect("a row decodes");
+    listed.root_execution.get_or_insert_with(|| state.execution());
+    let mut expected = state.info();
+    expected.execution = None;
+    expected.auto_reset_points = None;
+    expected.most_recent_worker_version_stamp = None;
+    if expected.close_time.is_none() {
+        (expected.history_length, expected.history_size_bytes, expected.state_transition_count) = (0, 0, 0);
+    }
+    assert_eq!(listed, expected);
 }

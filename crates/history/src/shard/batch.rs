@@ -1,9 +1,8 @@
 //! The batch being put together, and those that are proposed.
 
 use api::internal::PartitionKey;
-use bytes::Bytes;
 use cluster::FusedTask;
-use storage::Batch;
+use consensus::Writes;
 use tokio::sync::oneshot;
 use traces::Span;
 
@@ -86,33 +85,32 @@ pub(super) struct AfterCommit {
 /// The batch being put together.
 #[derive(Default)]
 pub(super) struct Building {
-    pub(super) batch: Batch,
+    pub(super) writes: Writes,
     pub(super) bytes: usize,
     pub(super) deletions: usize,
     pub(super) after: AfterCommit,
 }
 
 impl Building {
-    pub(super) fn put(&mut self, key: impl Into<Bytes>, value: impl Into<Bytes>) {
-        let (key, value) = (key.into(), value.into());
+    pub(super) fn put(&mut self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) {
+        let (key, value) = (key.as_ref(), value.as_ref());
         self.bytes += key.len() + value.len();
-        self.batch.put(key, value);
+        self.writes.put(key, value);
     }
 
-    pub(super) fn delete(&mut self, key: impl Into<Bytes>) {
-        let key = key.into();
-        self.bytes += key.len();
-        self.batch.delete(key);
+    pub(super) fn delete(&mut self, key: impl AsRef<[u8]>) {
+        self.bytes += key.as_ref().len();
+        self.writes.delete(key.as_ref());
     }
 
     pub(super) fn delete_prefix(&mut self, prefix: Vec<u8>) {
         let end = crate::table::key::after_prefix(&prefix);
         self.bytes += prefix.len() + end.len();
-        self.batch.delete_range(prefix, end);
+        self.writes.delete_range(&prefix, &end);
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.batch.ops.is_empty()
+        self.writes.is_empty()
     }
 }
 
@@ -125,6 +123,7 @@ pub(super) struct InFlight {
 #[cfg(test)]
 mod tests {
     use api::internal::TaskRef;
+    use bytes::Bytes;
 
     use super::*;
     use crate::run::WorkflowKey;

@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::mem;
+use std::sync::Arc;
 
 use base::Timestamp;
 use bytes::Bytes;
@@ -18,8 +19,6 @@ use crate::table::timer::WakeUp;
 /// Entries looked at in one eviction, unless more have come since the last: a cache full of pinned runs costs little,
 /// and none is filled faster than it is emptied.
 const EVICTION_PROBES: usize = 32;
-/// A run that was used this many uses ago is near enough to the end of the order.
-const TOUCH_SLACK: u64 = 32;
 /// What an entry costs beside its rows.
 const ENTRY_BYTES: usize = 2048;
 /// A row in memory is larger than its encoding.
@@ -51,7 +50,7 @@ impl PendingRow {
 
 pub(super) struct Entry {
     /// `None`: deleted by a batch that may not be applied yet.
-    pub(super) state: Option<State>,
+    pub(super) state: Option<Arc<State>>,
     /// The last proposal that wrote to the run; 0 when none of this term did.
     pub(super) last_seq: u64,
     /// The newest batches of history, without a gap up to the state's next event id.
@@ -64,11 +63,14 @@ pub(super) struct Entry {
     pub(super) soft_armed: Option<Timestamp>,
     pub(super) pending: PendingRow,
     pub(super) is_quarantined: bool,
-    used: u64,
+    /// Its key in the order of the cache.
+    place: u64,
+    /// Since it got its place. It gets a new one instead of being dropped.
+    was_used: bool,
 }
 
 impl Entry {
-    pub(super) fn new(state: Option<State>) -> Self {
+    pub(super) fn new(state: Option<Arc<State>>) -> Self {
         Self {
             state,
             last_seq: 0,
@@ -80,7 +82,8 @@ impl Entry {
             soft_armed: None,
             pending: PendingRow::default(),
             is_quarantined: false,
-            used: 0,
+            place: 0,
+            was_used: false,
         }
     }
 
@@ -131,8 +134,8 @@ pub(super) struct Cache {
     closed_runs_max: usize,
     bytes_max: usize,
     /// Boxed: entries are large, and a map that grows moves all of them.
-    runs: HashMap<RunKey, Box<Entry>>,
-    /// By the time of the last use.
+    runs: foldhash::HashMap<RunKey, Box<Entry>>,
+    /// Those that came first go first, unless they were used meanwhile.
     order: BTreeMap<u64, RunKey>,
     bytes: usize,
     clock: u64,
@@ -151,7 +154,7 @@ impl Cache {
             runs_max: config.cache_runs_max,
             closed_runs_max: config.cache_closed_runs_max,
             bytes_max: config.cache_bytes_max,
-            runs: HashMap::new(),
+            runs: HashMap::default(),
             order: BTreeMap::new(),
             bytes: 0,
             clock: 0,
@@ -184,15 +187,15 @@ impl Cache {
         self.runs.get(run).map(|entry| &**entry)
     }
 
+    /// With the cache's own key, which has done its work already: see [`RunKey`].
+    pub(super) fn get_key_value(&self, run: &RunKey) -> Option<(&RunKey, &Entry)> {
+        self.runs.get_key_value(run).map(|(run, entry)| (run, &**entry))
+    }
+
     /// Marks the run as used now.
     pub(super) fn touch(&mut self, run: &RunKey) -> Option<&Entry> {
-        self.clock += 1;
         let entry = self.runs.get_mut(run)?;
-        if self.clock - entry.used > TOUCH_SLACK {
-            let run = self.order.remove(&entry.used).expect("every entry has its place");
-            entry.used = self.clock;
-            self.order.insert(self.clock, run);
-        }
+        entry.was_used = true;
         Some(entry)
     }
 
@@ -209,7 +212,7 @@ impl Cache {
         self.remove(&run);
         self.newly_inserted += 1;
         self.clock += 1;
-        entry.used = self.clock;
+        entry.place = self.clock;
         self.bytes += entry.bytes();
         self.order.insert(self.clock, run.clone());
         self.runs.insert(run, Box::new(entry));
@@ -233,18 +236,22 @@ impl Cache {
 
     /// Drops what was not used for long until the limits hold, or nothing more may go. Returns the
     /// runs whose PENDING row wants a list.
-    pub(super) fn evict(&mut self, applied_seq: u64) -> Vec<(RunKey, State)> {
+    pub(super) fn evict(&mut self, applied_seq: u64) -> Vec<(RunKey, Arc<State>)> {
         let mut unlisted = Vec::new();
         let mut probes = EVICTION_PROBES.max(mem::take(&mut self.newly_inserted));
         while (self.runs.len() > self.runs_max || self.bytes > self.bytes_max) && probes > 0 {
-            probes -= 1;
-            let Some((_, run)) = self.order.first_key_value() else { break };
-            let run = run.clone();
-            if self.runs.get(&run).is_some_and(|entry| entry.may_go(applied_seq)) {
+            let Some((_, run)) = self.order.pop_first() else { break };
+            let entry = self.runs.get_mut(&run).expect("every place has its entry");
+            // That is no probe: it happens once for each use at most.
+            let was_used = mem::take(&mut entry.was_used);
+            probes -= usize::from(!was_used);
+            if was_used || !entry.may_go(applied_seq) {
+                self.clock += 1;
+                entry.place = self.clock;
+                self.order.insert(self.clock, run);
+            } else {
                 let state = self.remove(&run).filter(|entry| entry.pending.wants_list).and_then(|entry| entry.state);
                 unlisted.extend(state.map(|state| (run, state)));
-            } else {
-                self.touch(&run);
             }
         }
         let probes = EVICTION_PROBES.max(mem::take(&mut self.newly_closed));
@@ -272,7 +279,7 @@ impl Cache {
 
     fn remove(&mut self, run: &RunKey) -> Option<Box<Entry>> {
         let entry = self.runs.remove(run)?;
-        self.order.remove(&entry.used);
+        self.order.remove(&entry.place);
         self.bytes -= entry.bytes();
         Some(entry)
     }
@@ -294,7 +301,7 @@ mod tests {
     fn as_many_go_in_a_turn_as_have_come() {
         let mut cache = Cache::new(&Config { cache_runs_max: 200, cache_closed_runs_max: 2, ..Config::default() });
         for number in 0..500 {
-            cache.insert(run(number), Entry::new(Some(State::new())));
+            cache.insert(run(number), Entry::new(Some(Arc::default())));
         }
         cache.evict(0);
         assert_eq!(kept(&cache, 500), (300..500).collect::<Vec<_>>());
@@ -306,10 +313,25 @@ mod tests {
     }
 
     #[test]
+    fn what_was_used_stays_longer() {
+        let mut cache = Cache::new(&Config { cache_runs_max: 3, ..Config::default() });
+        let come = |cache: &mut Cache, numbers: std::ops::Range<usize>| {
+            numbers.for_each(|number| cache.insert(run(number), Entry::new(Some(Arc::default()))));
+            cache.evict(0);
+        };
+        come(&mut cache, 0..3);
+        cache.touch(&run(0));
+        come(&mut cache, 3..5);
+        assert_eq!(kept(&cache, 9), [0, 3, 4]);
+        come(&mut cache, 5..8);
+        assert_eq!(kept(&cache, 9), [5, 6, 7]);
+    }
+
+    #[test]
     fn closed_runs_go_before_open_ones() {
         let mut cache = Cache::new(&Config { cache_closed_runs_max: 2, ..Config::default() });
         for number in 0..6 {
-            let mut entry = Entry::new(Some(State::new()));
+            let mut entry = Entry::new(Some(Arc::default()));
             // The last write to run 2 is not applied yet.
             entry.last_seq = if number == 2 { 9 } else { 1 };
             cache.insert(run(number), entry);

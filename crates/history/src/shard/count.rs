@@ -20,7 +20,7 @@ const ACTIVITY: &str = "TimerActiveTaskActivityTimeout";
 const REPEATED: &str = "Repeated";
 
 /// `namespace` is only asked when there is something to count.
-pub(super) fn changes<'a>(state: &State, changes: &[Change], namespace: impl Fn() -> String + 'a) {
+pub(super) fn changes<'a>(state: &State, changes: &[Change], namespace: impl Fn() -> &'a str) {
     for change in changes {
         match change {
             Change::Event(event) => {
@@ -32,14 +32,14 @@ pub(super) fn changes<'a>(state: &State, changes: &[Change], namespace: impl Fn(
                 timeout(ACTIVITY, timeout_of(failure), &namespace);
             }
             Change::Note(Note::TransientTaskFailed { .. }) => {
-                metrics::FAILED_WORKFLOW_TASKS.add([&namespace(), REPEATED], 1);
+                metrics::FAILED_WORKFLOW_TASKS.add([namespace(), REPEATED], 1);
             }
             _ => {}
         }
     }
 }
 
-fn count(state: &State, event_id: i64, attributes: &Attributes, namespace: &impl Fn() -> String) {
+fn count<'a>(state: &State, event_id: i64, attributes: &Attributes, namespace: &impl Fn() -> &'a str) {
     use Attributes as Of;
     let command = match attributes {
         Of::WorkflowTaskScheduledEventAttributes(_) => return request("matching", "AddWorkflowTask", namespace),
@@ -60,7 +60,7 @@ fn count(state: &State, event_id: i64, attributes: &Attributes, namespace: &impl
     if let Some(command) = command {
         command.add(["history"], 1);
         // The official server counts them where the worker's answer comes in.
-        metrics::ACTION.add(["frontend", &namespace()], 1);
+        metrics::ACTION.add(["frontend", namespace()], 1);
     }
     let closed = match attributes {
         Attributes::WorkflowExecutionCompletedEventAttributes(_) => &metrics::WORKFLOW_SUCCESS,
@@ -71,7 +71,7 @@ fn count(state: &State, event_id: i64, attributes: &Attributes, namespace: &impl
         Attributes::WorkflowExecutionContinuedAsNewEventAttributes(_) => &metrics::WORKFLOW_CONTINUED_AS_NEW,
         Attributes::WorkflowTaskFailedEventAttributes(failed) => {
             let reason = short(failed.cause().as_str_name(), "WORKFLOW_TASK_FAILED_CAUSE_");
-            return metrics::FAILED_WORKFLOW_TASKS.add([&namespace(), &reason], 1);
+            return metrics::FAILED_WORKFLOW_TASKS.add([namespace(), &reason], 1);
         }
         Attributes::WorkflowTaskTimedOutEventAttributes(late) => {
             return timeout(WORKFLOW, Some(late.timeout_type()), namespace);
@@ -82,15 +82,15 @@ fn count(state: &State, event_id: i64, attributes: &Attributes, namespace: &impl
         _ => return,
     };
     let namespace = namespace();
-    closed.add(["CompletionStats", &namespace, state.workflow_type()], 1);
-    metrics::HISTORY_COUNT.record([&namespace], event_id.unsigned_abs());
-    metrics::HISTORY_SIZE.record([&namespace], state.history_bytes());
-    metrics::STATE_TRANSITION_COUNT.record([&namespace], state.transitions());
+    closed.add(["CompletionStats", namespace, state.workflow_type()], 1);
+    metrics::HISTORY_COUNT.record([namespace], event_id.unsigned_abs());
+    metrics::HISTORY_SIZE.record([namespace], state.history_bytes());
+    metrics::STATE_TRANSITION_COUNT.record([namespace], state.transitions());
 }
 
 /// Under the names by which the official dashboards look for them.
-fn request(service: &str, operation: &str, namespace: &impl Fn() -> String) {
-    metrics::SERVICE_REQUESTS.add([service, operation, &namespace()], 1);
+fn request<'a>(service: &str, operation: &str, namespace: &impl Fn() -> &'a str) {
+    metrics::SERVICE_REQUESTS.add([service, operation, namespace()], 1);
 }
 
 fn timeout_of(failure: &Failure) -> Option<TimeoutType> {
@@ -100,7 +100,7 @@ fn timeout_of(failure: &Failure) -> Option<TimeoutType> {
     }
 }
 
-fn timeout(operation: &str, kind: Option<TimeoutType>, namespace: &impl Fn() -> String) {
+fn timeout<'a>(operation: &str, kind: Option<TimeoutType>, namespace: &impl Fn() -> &'a str) {
     let counter = match kind {
         Some(TimeoutType::StartToClose) => &metrics::START_TO_CLOSE_TIMEOUT,
         Some(TimeoutType::ScheduleToStart) => &metrics::SCHEDULE_TO_START_TIMEOUT,
@@ -108,7 +108,7 @@ fn timeout(operation: &str, kind: Option<TimeoutType>, namespace: &impl Fn() -> 
         Some(TimeoutType::Heartbeat) => &metrics::HEARTBEAT_TIMEOUT,
         Some(TimeoutType::Unspecified) | None => return,
     };
-    counter.add([&namespace(), operation], 1);
+    counter.add([namespace(), operation], 1);
 }
 
 /// `WORKFLOW_TASK_FAILED_CAUSE_BAD_BINARY` as `BadBinary`.

@@ -14,7 +14,7 @@
 //! A partition that was loaded anew has lost what it had accepted. Its answers say so; where
 //! tasks are out and nothing is offered, it is asked now and then.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -197,7 +197,7 @@ pub(super) struct Dispatch {
     ready: BTreeSet<QueueKey>,
     blocked: BTreeSet<(Instant, QueueKey)>,
     /// Waiting here or in matching. Its order is never seen.
-    outstanding: HashMap<TaskKey, Standing>,
+    outstanding: foldhash::HashMap<TaskKey, Standing>,
     waiting: usize,
     /// Accepted by matching and not started yet.
     out: usize,
@@ -221,7 +221,7 @@ impl Dispatch {
             queues: BTreeMap::new(),
             ready: BTreeSet::new(),
             blocked: BTreeSet::new(),
-            outstanding: HashMap::new(),
+            outstanding: foldhash::HashMap::default(),
             waiting: 0,
             out: 0,
             last_place: 0,

@@ -8,20 +8,21 @@
 //! fails; everything it knew ends with it.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::{iter, mem};
 
 use api::Error;
 use base::{Planted, Reached, Term, Timestamp};
 use consensus::{Fence, Proposal, ProposeError, Proposed, Role, Tenure};
-use execution::workflow::{Command, FreshIds, Task};
+use execution::workflow::{Command, FreshIds, State, Task};
 use execution::{batch, schedule};
 use futures_util::future::{BoxFuture, FutureExt as _};
 use futures_util::stream::{FuturesOrdered, FuturesUnordered, StreamExt};
 use storage::KvError;
 use tokio::sync::mpsc;
 use tokio::task::yield_now;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, Sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 use traces::Span;
 
@@ -35,6 +36,7 @@ use super::errands::{Errand, Errands, Origin};
 use super::input::{Answer, Input, ReplyTo};
 use super::kinds::Kept;
 use super::limits::NamespaceLimits;
+use super::news::{self, News};
 use super::query::BufferedQuery;
 use super::readers::Readers;
 use super::reclaim::Reclaim;
@@ -113,6 +115,9 @@ pub(super) struct Leader {
     pub(super) context: Arc<Context>,
     pub(super) term: Term,
     pub(super) cache: Cache,
+    pub(super) loads: metrics::Tally,
+    /// What every run is before its start.
+    pub(super) unborn: Arc<State>,
     pub(super) timers: Timers,
     pub(super) dispatch: Dispatch,
     pub(super) errands: Errands,
@@ -155,7 +160,6 @@ impl Leader {
     /// `next_seq` is 1 at the start of the term.
     pub(super) fn new(context: Arc<Context>, term: Term, next_seq: u64) -> Self {
         let config = &context.config;
-        super::reads::count_from_zero();
         let mut search = Search::new(context.cells);
         if !Planted::ForgetTasks.is_on() {
             search.want(Aim::All, 0);
@@ -163,6 +167,8 @@ impl Leader {
         Self {
             term,
             cache: Cache::new(config),
+            loads: super::reads::count_loads(),
+            unborn: Arc::default(),
             timers: Timers::new(context.cells, config.timer_window, config.timers_max),
             dispatch: Dispatch::new(),
             errands: Errands::default(),
@@ -307,9 +313,9 @@ impl Leader {
         tenure: &mut Tenure,
         shutdown: &CancellationToken,
     ) -> Stop {
-        let mut role = self.context.group.role();
-        let mut members = self.context.router.membership_version();
-        let mut namespaces = self.context.namespaces.version();
+        let role = self.context.group.role();
+        let mut news = news::of(&self.context, tenure, shutdown);
+        let mut alarm = pin!(sleep_until(Instant::now()));
         loop {
             // Or a flood of due timers takes each place in the pipeline as it comes free, and no request gets one.
             let gives_way = pulled.is_empty() && !inputs.is_empty();
@@ -326,9 +332,14 @@ impl Leader {
             let awaited = self.search.awaited();
             tokio::select! {
                 biased;
-                () = shutdown.cancelled() => return Stop::Shutdown,
-                changed = role.changed() => if changed.is_err() { return Stop::Role },
-                () = tenure.notice() => return Stop::Notice,
+                Some(news) = news.next() => match news {
+                    News::Shutdown => return Stop::Shutdown,
+                    News::Notice => return Stop::Notice,
+                    News::Stopped => return Stop::Role,
+                    News::Role => {}
+                    News::Members => self.dispatch.owners_changed(),
+                    News::Namespaces => self.reclaim.wake(),
+                },
                 Some(commit) = self.commits.next(), if !self.commits.is_empty() => {
                     if let Err(stop) = self.on_commit(commit) {
                         return stop;
@@ -353,8 +364,6 @@ impl Leader {
                         return stop;
                     }
                 }
-                Ok(()) = members.changed() => self.dispatch.owners_changed(),
-                Ok(()) = namespaces.changed() => self.reclaim.wake(),
                 _ = inputs.recv_many(pulled, pull_max), if may_pull => {
                     // Whoever else is ready to run may want to ask, too: what is written together costs less.
                     yield_now().await;
@@ -364,7 +373,7 @@ impl Leader {
                 }
                 // After the requests: the search gives way to them, and this stays ready until it has begun.
                 () = self.context.group.applied(awaited.unwrap_or(0)), if may_pull && awaited.is_some() => {}
-                () = sleep_until(wake) => {}
+                () = rest_until(wake, alarm.as_mut()) => {}
             }
         }
     }
@@ -468,18 +477,19 @@ impl Leader {
             return;
         }
         self.fuse_workflow_tasks();
-        let Building { batch, after, .. } = mem::take(&mut self.building);
+        let next = Building { writes: self.building.writes.of_like_size(), ..Building::default() };
+        let Building { writes, after, .. } = mem::replace(&mut self.building, next);
         let fence = Fence { term: self.term, seq: self.next_seq, shard_epoch: self.context.group.shard_epoch() };
-        self.commits.push_back(Box::pin(self.context.group.propose(Proposal { fence, batch })));
+        self.commits.push_back(Box::pin(self.context.group.propose(Proposal { fence, writes })));
         self.in_flight.push_back(InFlight { seq: self.next_seq, after });
         self.next_seq += 1;
     }
 
     fn on_commit(&mut self, commit: Result<Proposed, ProposeError>) -> Result<(), Stop> {
-        let proposed = commit.map_err(Stop::Propose)?;
+        let Proposed { index } = commit.map_err(Stop::Propose)?;
         let InFlight { seq, after } = self.in_flight.pop_front().expect("one commit for each proposal");
         self.committed_seq = seq;
-        self.unapplied.push_back((seq, proposed.index));
+        self.unapplied.push_back((seq, index));
         self.act(after);
         Ok(())
     }
@@ -548,7 +558,7 @@ impl Leader {
         if self.unapplied.is_empty() {
             return;
         }
-        let applied_index = self.context.group.status().applied_index;
+        let applied_index = self.context.group.applied_index();
         while let Some((seq, index)) = self.unapplied.front()
             && *index <= applied_index
         {
@@ -574,7 +584,7 @@ impl Leader {
     }
 
     fn next_wake(&self) -> Instant {
-        if !self.has_room() {
+        if self.in_flight.len() >= self.context.config.pipeline_depth {
             // Nothing is evaluated before a commit, which wakes the loop.
             return Instant::now() + SLEEP_MAX;
         }
@@ -620,9 +630,9 @@ fn proved(result: &Result<(), ProposeError>, answers: Vec<Pending>) {
     }
 }
 
-async fn sleep_until(wake: Option<Instant>) {
-    match wake {
-        Some(at) => tokio::time::sleep_until(at).await,
-        None => yield_now().await,
-    }
+/// One alarm serves all turns: putting it off costs next to nothing, unlike setting a new one.
+async fn rest_until(wake: Option<Instant>, mut alarm: Pin<&mut Sleep>) {
+    let Some(at) = wake else { return yield_now().await };
+    alarm.as_mut().reset(at);
+    alarm.await;
 }

@@ -1,6 +1,7 @@
 //! From rows to runs and pages of history.
 
 use std::ops::Bound;
+use std::sync::Arc;
 
 use api::Error;
 use base::Planted;
@@ -34,15 +35,16 @@ pub(super) struct Page {
 /// Of the metrics of the cache.
 const CACHE: [&str; 2] = ["mutablestate", "Load"];
 
-/// No miss is a number, too.
-pub(super) fn count_from_zero() {
+/// Counts how often the cache is asked. No miss is a number, too.
+pub(super) fn count_loads() -> metrics::Tally {
     metrics::CACHE_MISS.add(CACHE, 0);
+    metrics::CACHE_REQUESTS.tally(CACHE)
 }
 
 impl Leader {
     /// Brings the run into the cache. Says whether it exists.
     pub(super) fn load(&mut self, run: &RunKey) -> Result<bool, Fault> {
-        metrics::CACHE_REQUESTS.add(CACHE, 1);
+        self.loads.add(1);
         if !self.cache.contains(run) {
             metrics::CACHE_MISS.add(CACHE, 1);
             let rows = self.state_rows(run)?;
@@ -64,7 +66,7 @@ impl Leader {
             }
             let mut entry = Entry::new(None);
             entry.pending = PendingRow { exists: is_pending(&state), may_list: true, wants_list: false };
-            entry.state = Some(state);
+            entry.state = Some(Arc::new(state));
             for (row, value) in decoded {
                 entry.size(row, Some(value.len()));
             }
@@ -105,7 +107,8 @@ impl Leader {
         if !self.load(run)? {
             return Err(error::no_such_run(run).into());
         }
-        Ok(Draft::new(run.clone(), self.state(run).clone()))
+        let (run, entry) = self.cache.get_key_value(run).expect("loaded above");
+        Ok(Draft::new(run.clone(), Arc::clone(entry.state.as_ref().expect("it exists"))))
     }
 
     /// One command on top of the draft. A panic in the core quarantines the run.
@@ -222,7 +225,7 @@ impl Leader {
     /// Some batches in order, the first of which contains `event_id`.
     pub(super) fn batches_from(&self, run: &RunKey, event_id: i64) -> Result<Vec<EventBatch>, Fault> {
         let entry = self.cache.get(run).expect("callers load the run first");
-        let end = entry.state.as_ref().map_or(1, State::next_event_id);
+        let end = entry.state.as_deref().map_or(1, State::next_event_id);
         let recent_first = entry.recent.front().map_or(end, |batch| batch.first);
         if event_id >= recent_first {
             let from = entry.recent.partition_point(|batch| batch.next <= event_id);
@@ -252,7 +255,7 @@ impl Leader {
         let key = event::key(run, event_id);
         // Most readers begin at the beginning, which need not be looked for.
         if event_id == 1 {
-            return Ok(key);
+            return Ok(key.into());
         }
         let found = self.context.kv.scan(&Scan::range(event::prefix(run), key::after_prefix(&key), 1).reversed())?;
         found.into_iter().next().map(|(key, _)| key).ok_or_else(|| unreadable(run, "history has a gap"))

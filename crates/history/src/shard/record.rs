@@ -1,6 +1,6 @@
 //! From a decision to the rows that replicate it.
 
-use std::collections::BTreeSet;
+use std::cell::LazyCell;
 
 use bytes::Bytes;
 use cluster::Feature;
@@ -41,7 +41,9 @@ impl Leader {
         let is_durable = draft.is_durable();
         let Draft { run, state, changes, rows, tasks, .. } = draft;
         let news = self.update_news(&run, &state, &changes);
-        count::changes(&state, &changes, || self.namespace_name(&run));
+        let namespace = LazyCell::new(|| self.context.namespaces.by_id(run.workflow.namespace_id.as_str()));
+        count::changes(&state, &changes, || namespace.as_ref().map_or(metrics::UNKNOWN, |namespace| &namespace.name));
+        drop(namespace);
         if !self.cache.contains(&run) {
             self.cache.insert(run.clone(), Entry::new(None));
         }
@@ -53,14 +55,14 @@ impl Leader {
                 self.written.insert(run.clone());
             }
             let entry = self.cache.get(&run).expect("inserted above");
-            let is_seen_changed = state.is_seen_changed(entry.state.as_ref());
+            let is_seen_changed = state.is_seen_changed(entry.state.as_deref());
             let was_open = entry.state.as_ref().is_none_or(|before| before.delete_after().is_none());
             self.record_rows(&run, &state, rows);
             if was_open && state.delete_after().is_some() {
                 self.cache.note_closed(&run);
             }
             if is_seen_changed {
-                self.building.put(visible::key(&run), visible::encode(&run, state.list_info()));
+                self.building.put(visible::key(&run), state.list_row());
             }
         }
         let come = if state.delete_after().is_some() { Awaited::End } else { Awaited::AnyEvent };
@@ -75,16 +77,18 @@ impl Leader {
         self.publish(news);
     }
 
-    fn record_rows(&mut self, run: &RunKey, state: &State, rows: BTreeSet<RowKey>) {
-        let prefix = state::prefix(run);
+    fn record_rows(&mut self, run: &RunKey, state: &State, mut rows: Vec<RowKey>) {
+        rows.sort_unstable();
+        rows.dedup();
+        let mut keys = state::Keys::of(run);
         self.cache.update(run, |entry| {
             entry.last_seq = self.next_seq;
             for row in rows {
                 let value = state.encode_row(&row);
                 let bytes = value.as_ref().map(Bytes::len);
                 match value {
-                    Some(value) => self.building.put(state::key(&prefix, &row), value),
-                    None if entry.has(&row) => self.building.delete(state::key(&prefix, &row)),
+                    Some(value) => self.building.put(keys.of_row(&row), value),
+                    None if entry.has(&row) => self.building.delete(keys.of_row(&row)),
                     // A row that never was, or is gone, needs no delete.
                     None => continue,
                 }
@@ -102,7 +106,7 @@ impl Leader {
         let Some(first) = events.clone().next() else { return };
         let last = events.clone().next_back().map_or(first.event_id, |event| event.event_id);
         let bytes = wire::encode_history(events);
-        self.building.put(event::key(run, first.event_id), bytes.clone());
+        self.building.put(event::key(run, first.event_id), &bytes);
         self.building.after.changed.push((run.clone(), come));
         let batch = EventBatch { first: first.event_id, next: last + 1, bytes, seq: self.next_seq };
         let (applied_seq, bytes_max) = (self.applied_seq, self.context.config.cache_history_bytes_max);
@@ -112,7 +116,7 @@ impl Leader {
     /// Keeps the PENDING row true: after a failover a started workflow task is not.
     fn record_pending(&mut self, run: &RunKey) {
         let Some(entry) = self.cache.get(run) else { return };
-        let is_pending = entry.state.as_ref().is_some_and(is_pending);
+        let is_pending = entry.state.as_deref().is_some_and(is_pending);
         let PendingRow { exists, may_list, .. } = entry.pending;
         let row = match (is_pending, exists) {
             (true, true) if !may_list => return,

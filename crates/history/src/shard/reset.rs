@@ -66,7 +66,7 @@ impl Leader {
         let current = self.current_of(&workflow)?;
         let (rebuilt, batches, run) = self.rebuild(&base, &before, fork, &request)?;
         let excluded = Excluded::new(request.reset_reapply_exclude_types(), request.reset_reapply_type());
-        let new = Draft { rows: rebuilt.rows, ..Draft::new(run, rebuilt.state) };
+        let new = Draft { rows: rebuilt.rows.into_iter().collect(), ..Draft::new(run, rebuilt.state.into()) };
         let mut resetting = Resetting { base, before, fork, excluded, new, batches };
         let reset = Reset {
             base_run_id: resetting.base.run_id.as_str().to_owned(),

@@ -1,5 +1,7 @@
 //! Starting a run, or joining, replacing or refusing one that has the id already.
 
+use std::sync::Arc;
+
 use execution::policy::start_policy::{
     CurrentRun, Signal, StartDecision, decide_signal_with_start, decide_start, superseded,
 };
@@ -229,7 +231,7 @@ impl Leader {
             parent: begin.parent,
             schedule_id: begin.schedule_id,
         };
-        let mut draft = Draft::new(workflow.run(run_id.as_str()), execution::workflow::State::new());
+        let mut draft = Draft::new(workflow.run(run_id.as_str()), Arc::clone(&self.unborn));
         self.step(&mut draft, Command::Start(Box::new(start)))?;
         let mut ended = None;
         if let Some(old_run_id) = replaced {

@@ -55,7 +55,7 @@ impl Leader {
     /// where the state says goes when its time comes.
     pub(super) fn disarm_all(&mut self, run: &RunKey) {
         let Some(entry) = self.cache.get(run) else { return };
-        let state = entry.state.as_ref();
+        let state = entry.state.as_deref();
         let stated = state.and_then(|state| Some(self.lane_of(state).at(state.deadline().or(state.delete_after())?)));
         let rows: BTreeSet<WakeUp> = [entry.armed, stated].into_iter().flatten().collect();
         let soft = entry.soft_armed;

@@ -139,9 +139,10 @@ impl Leader {
         let mut page = self.page(run, history_first_event_id, history_next_event_id, events_max)?;
         if page.next < history_next_event_id {
             let token = HistoryPageToken::at(run, page.next, history_next_event_id);
-            response.next_page_token = HistoryPageToken { unwritten: tail, ..token }.encode_to_vec();
+            let unwritten = tail.into_iter().map(|event| *event).collect();
+            response.next_page_token = HistoryPageToken { unwritten, ..token }.encode_to_vec();
         } else if !tail.is_empty() {
-            page.pieces.push(wire::encode_history(tail.iter()));
+            page.pieces.push(wire::encode_history(tail.iter().map(Box::as_ref)));
         }
         Ok(wire::with_field(&response, wire::HISTORY_OF_TASK, &page.pieces))
     }

@@ -3,8 +3,6 @@
 //! A value is an encoded `temporal.api.history.v1.History` with the events of one decision
 //! and nothing else: values of neighbouring keys joined are the history of both.
 
-use bytes::Bytes;
-
 use super::key::{Table, run_prefix, take_i64};
 use crate::run::RunKey;
 
@@ -13,10 +11,10 @@ pub(crate) fn prefix(run: &RunKey) -> Vec<u8> {
     run_prefix(Table::History, run)
 }
 
-pub(crate) fn key(run: &RunKey, first_event_id: i64) -> Bytes {
+pub(crate) fn key(run: &RunKey, first_event_id: i64) -> Vec<u8> {
     let mut key = prefix(run);
     key.extend(first_event_id.to_be_bytes());
-    key.into()
+    key
 }
 
 /// The first event id of a batch, from what follows the run's prefix.

@@ -86,15 +86,19 @@ pub(crate) fn put_workflow(key: &mut Vec<u8>, workflow: &WorkflowKey) {
 }
 
 pub(crate) fn put_run(key: &mut Vec<u8>, run: &RunKey) {
-    put_workflow(key, &run.workflow);
-    put_id(key, run.run_id.as_str());
+    key.extend_from_slice(run.encoded.get_or_init(|| {
+        let mut ids = Vec::with_capacity(CAPACITY);
+        put_workflow(&mut ids, &run.workflow);
+        put_id(&mut ids, run.run_id.as_str());
+        ids
+    }));
 }
 
 pub(crate) fn take_run(cell: Cell, rest: &mut &[u8]) -> Option<RunKey> {
     let namespace_id = take_id(rest)?.into();
     let workflow_id = take_id(rest)?.into();
     let run_id = take_id(rest)?.into();
-    Some(RunKey { workflow: WorkflowKey { cell, namespace_id, workflow_id }, run_id })
+    Some(RunKey::new(WorkflowKey { cell, namespace_id, workflow_id }, run_id))
 }
 
 /// All rows of one run in one table.

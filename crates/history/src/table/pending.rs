@@ -17,8 +17,8 @@ use crate::run::RunKey;
 /// Of a run with more, the state tells.
 const TASKS_MAX: usize = 100;
 
-pub(crate) fn key(run: &RunKey) -> Bytes {
-    run_prefix(Table::Pending, run).into()
+pub(crate) fn key(run: &RunKey) -> Vec<u8> {
+    run_prefix(Table::Pending, run)
 }
 
 /// Of all rows of a cell.

@@ -1,7 +1,6 @@
 //! Table STATE: `cell | 2 | ns | workflow id | run id | row key -> row`. The core gives both
 //! the row key and the row.
 
-use bytes::Bytes;
 use execution::workflow::RowKey;
 
 use super::key::{Table, run_prefix};
@@ -12,9 +11,23 @@ pub(crate) fn prefix(run: &RunKey) -> Vec<u8> {
     run_prefix(Table::State, run)
 }
 
-/// Of the run with this [`prefix`].
-pub(crate) fn key(prefix: &[u8], row: &RowKey) -> Bytes {
-    [prefix, &row.to_bytes()].concat().into()
+/// Makes the keys of one run's rows, one after the other in the same place.
+pub(crate) struct Keys {
+    key: Vec<u8>,
+    prefix_bytes: usize,
+}
+
+impl Keys {
+    pub(crate) fn of(run: &RunKey) -> Self {
+        let key = prefix(run);
+        Self { prefix_bytes: key.len(), key }
+    }
+
+    pub(crate) fn of_row(&mut self, row: &RowKey) -> &[u8] {
+        self.key.truncate(self.prefix_bytes);
+        row.append_to(&mut self.key);
+        &self.key
+    }
 }
 
 /// `rest` is what follows the run's prefix.

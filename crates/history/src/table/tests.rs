@@ -62,8 +62,8 @@ proptest! {
     #[test]
     fn the_store_knows_which_rows_belong_together(run in run(), row in row(), event_id in any::<i64>()) {
         let prefix_of = key::PREFIXES.prefix_of;
-        let small = |table| (small::prefix(table, &run.workflow), small::key(table, &run.workflow, 1));
-        let (state, events) = (state::key(&state::prefix(&run), &row), event::key(&run, event_id));
+        let small = |table| (small::prefix(table, &run.workflow), small::key(table, &run.workflow, 1).to_vec());
+        let (state, events) = (state::Keys::of(&run).of_row(&row).to_vec(), event::key(&run, event_id));
         let tables = [(state::prefix(&run), state), (event::prefix(&run), events)];
         for (prefix, key) in tables.into_iter().chain([key::Table::Schedule, key::Table::Batch].map(small)) {
             prop_assert_eq!(prefix_of(&key), Some(&prefix[..]));
@@ -87,7 +87,7 @@ proptest! {
 
     #[test]
     fn a_state_row_comes_back(run in run(), row in row()) {
-        let key = state::key(&state::prefix(&run), &row);
+        let key = state::Keys::of(&run).of_row(&row).to_vec();
         prop_assert_eq!(state::row(&key[state::prefix(&run).len()..]), Some(row));
     }
 

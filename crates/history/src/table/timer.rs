@@ -4,7 +4,6 @@
 //! for the run is replaced by a later one, so moving a deadline back costs no write.
 
 use base::{Cell, Timestamp};
-use bytes::Bytes;
 
 use super::key::{Table, header, put_run, split, take_run, take_u64};
 use crate::run::RunKey;
@@ -38,10 +37,10 @@ impl Lane {
     }
 }
 
-pub(crate) fn key(wake_up: WakeUp, run: &RunKey) -> Bytes {
+pub(crate) fn key(wake_up: WakeUp, run: &RunKey) -> Vec<u8> {
     let mut key = bound(run.workflow.cell, wake_up);
     put_run(&mut key, run);
-    key.into()
+    key
 }
 
 /// Before every row of the cell and the lane that fires then or later.

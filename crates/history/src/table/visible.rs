@@ -8,7 +8,7 @@ use std::sync::Arc;
 use api::Error;
 use base::{CELLS, Cell, CellRange};
 use bytes::Bytes;
-use prost::Message;
+use prost::{DecodeError, Message};
 use storage::Kv;
 use temporalio_protos::temporal::api::common::v1::WorkflowExecution;
 use temporalio_protos::temporal::api::workflow::v1::WorkflowExecutionInfo;
@@ -17,8 +17,8 @@ use super::key::{Table, after_prefix, header, put_id, run_prefix, split, take_ru
 use super::scan::CellScan;
 use crate::run::{RunKey, WorkflowKey};
 
-pub(crate) fn key(run: &RunKey) -> Bytes {
-    run_prefix(Table::Visible, run).into()
+pub(crate) fn key(run: &RunKey) -> Vec<u8> {
+    run_prefix(Table::Visible, run)
 }
 
 pub(crate) fn encode(run: &RunKey, mut info: WorkflowExecutionInfo) -> Bytes {
@@ -116,13 +116,21 @@ impl VisibleRows {
 
     #[must_use]
     pub fn key(run: &VisibleRun) -> Bytes {
-        key(&run.key())
+        key(&run.key()).into()
     }
 
     /// The encoded `WorkflowExecutionInfo` from what the store has.
-    #[must_use]
-    pub fn info(run: &VisibleRun, row: &[u8]) -> Bytes {
+    fn info(run: &VisibleRun, row: &[u8]) -> Bytes {
         whole(&run.key(), row)
+    }
+
+    /// The same, decoded. What the key says is not encoded first.
+    pub fn decoded(run: VisibleRun, row: &[u8]) -> Result<WorkflowExecutionInfo, DecodeError> {
+        let mut info = WorkflowExecutionInfo::decode(row)?;
+        let execution = WorkflowExecution { workflow_id: run.workflow_id, run_id: run.run_id };
+        info.root_execution.get_or_insert_with(|| execution.clone());
+        info.execution.get_or_insert(execution);
+        Ok(info)
     }
 
     /// One row as it is now.
@@ -208,6 +216,8 @@ mod tests {
         assert_eq!(encode(&run, alone.clone()).len(), 2, "nothing but the length");
         for info in [alone, child] {
             let row = encode(&run, info.clone());
+            let named = VisibleRows::run(&key(&run)).expect("a key");
+            assert_eq!(VisibleRows::decoded(named, &row).as_ref(), Ok(&info));
             assert_eq!(WorkflowExecutionInfo::decode(whole(&run, &row)), Ok(info));
         }
     }

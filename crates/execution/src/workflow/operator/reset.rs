@@ -132,7 +132,9 @@ impl Rebuild {
 
     fn change(&mut self, change: &Change) {
         apply(&mut self.state, change);
-        self.rows.extend(self.state.touched(change));
+        let mut rows = Vec::new();
+        self.state.note_touched(change, &mut rows);
+        self.rows.extend(rows);
     }
 }
 

@@ -68,7 +68,7 @@ fn apply_workflow_event(state: &mut State, event: &HistoryEvent, attributes: &At
     use Attributes as A;
     match attributes {
         A::WorkflowExecutionStartedEventAttributes(a) => {
-            Arc::make_mut(&mut state.run).start_event = Some(event.clone());
+            Arc::make_mut(&mut state.run).start_event = Some(Box::new(event.clone()));
             state.core.set_status(Status::Running);
             state.core.most_recent_worker_version_stamp.clone_from(&a.source_version_stamp);
             if !duration::value(a.first_workflow_task_backoff.as_ref()).is_zero() {

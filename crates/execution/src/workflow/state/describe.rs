@@ -68,12 +68,22 @@ impl State {
     /// What visibility knows of this run.
     #[must_use]
     pub fn info(&self) -> WorkflowExecutionInfo {
+        let mut info = self.outline();
+        info.execution = Some(self.execution());
+        info.root_execution.get_or_insert_with(|| self.execution());
+        info.memo = Some(self.memo().cloned().unwrap_or_default());
+        info.search_attributes = Some(self.search_attributes().cloned().unwrap_or_default());
+        info.auto_reset_points = Some(reset_point::shown(self));
+        info.most_recent_worker_version_stamp.clone_from(&self.core.most_recent_worker_version_stamp);
+        info
+    }
+
+    /// What lists and descriptions have in common, and is small.
+    pub(super) fn outline(&self) -> WorkflowExecutionInfo {
         let start = self.start();
         let closed = time(self.core.close_time);
-        let root = start.root_workflow_execution.clone().unwrap_or_else(|| self.execution());
         let parent = start.parent_workflow_execution.clone();
         WorkflowExecutionInfo {
-            execution: Some(self.execution()),
             r#type: Some(WorkflowType { name: self.workflow_type().to_owned() }),
             start_time: Some(self.start_time().to_proto()),
             close_time: closed.map(Timestamp::to_proto),
@@ -82,15 +92,11 @@ impl State {
             parent_namespace_id: start.parent_workflow_namespace_id.clone(),
             parent_execution: parent.filter(|parent: &WorkflowExecution| !parent.run_id.is_empty()),
             execution_time: Some(self.execution_time().to_proto()),
-            memo: Some(self.memo().cloned().unwrap_or_default()),
-            search_attributes: Some(self.search_attributes().cloned().unwrap_or_default()),
-            auto_reset_points: Some(reset_point::shown(self)),
             task_queue: self.normal_queue().to_owned(),
             state_transition_count: self.core.state_transition_count,
             history_size_bytes: i64::try_from(self.core.history_size_bytes).unwrap_or(i64::MAX),
-            most_recent_worker_version_stamp: self.core.most_recent_worker_version_stamp.clone(),
             execution_duration: closed.map(|closed| duration::proto(closed.since(self.execution_time()))),
-            root_execution: Some(root),
+            root_execution: start.root_workflow_execution.clone(),
             worker_deployment_name: self.core.worker_deployment_name.clone(),
             priority: self.priority().cloned(),
             versioning_info: self.versioning_info(),

@@ -15,6 +15,7 @@ pub(crate) fn search_attributes(state: &mut State, event: &UpsertWorkflowSearchA
     let Some(upserted) = &event.search_attributes else { return };
     let merged = merged_search_attributes(state, upserted);
     state.search_attributes = Some(Arc::new(merged));
+    state.properties_changed();
 }
 
 /// `WorkflowPropertiesModified`.
@@ -22,6 +23,7 @@ pub(crate) fn memo(state: &mut State, event: &WorkflowPropertiesModifiedEventAtt
     let Some(upserted) = &event.upserted_memo else { return };
     let merged = merged_memo(state, upserted);
     state.memo = Some(Arc::new(merged));
+    state.properties_changed();
 }
 
 /// One search attribute that the server sets on its own; none removes it.
@@ -32,6 +34,7 @@ pub(crate) fn search_attribute(state: &mut State, name: &str, value: Option<&Pay
         None => attributes.indexed_fields.remove(name),
     };
     state.search_attributes = Some(Arc::new(attributes));
+    state.properties_changed();
 }
 
 /// What a start keeps: fields without a value are left out.

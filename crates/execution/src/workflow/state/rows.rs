@@ -69,6 +69,13 @@ impl RowKey {
     /// The part of the persistent key below the run: ordered, and a prefix of no other.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
+        let mut key = Vec::new();
+        self.append_to(&mut key);
+        key
+    }
+
+    /// The same behind what `key` holds.
+    pub fn append_to(&self, key: &mut Vec<u8>) {
         let (tag, rest): (u8, &[u8]) = match self {
             Self::Core => (CORE, &[]),
             Self::Start => (START, &[]),
@@ -89,7 +96,8 @@ impl RowKey {
             Self::Callbacks(id) => (CALLBACKS, id.as_bytes()),
             Self::Update(id) => (UPDATE, id.as_bytes()),
         };
-        [&[tag], rest].concat()
+        key.push(tag);
+        key.extend_from_slice(rest);
     }
 
     /// The inverse of `to_bytes`; none when the bytes are no key.
@@ -122,37 +130,37 @@ impl RowKey {
 }
 
 impl State {
-    /// The rows that `change` touched. Encode them after the last change of a decision.
-    #[must_use]
-    pub fn touched(&self, change: &Change) -> Vec<RowKey> {
+    /// Adds the rows that `change` touched, which was applied last. Encode them after the last change of a decision.
+    pub fn note_touched(&self, change: &Change, rows: &mut Vec<RowKey>) {
+        let all_activities = || self.activities.keys().map(|id| RowKey::Activity(*id));
         match change {
             Change::Event(event) => {
-                let mut rows = vec![RowKey::Core];
+                rows.push(RowKey::Core);
                 if options::changes_priority(event) {
-                    rows.extend(self.activities.keys().map(|id| RowKey::Activity(*id)));
+                    rows.extend(all_activities());
                 }
                 if let Some(attributes) = &event.attributes {
-                    rows_of_event(event.event_id, attributes, &mut rows);
-                    outgoing::rows_of_event(event.event_id, attributes, &mut rows);
-                    rows_at_once(attributes, &mut rows);
+                    rows_of_event(event.event_id, attributes, rows);
+                    outgoing::rows_of_event(event.event_id, attributes, rows);
+                    rows_at_once(attributes, rows);
                 }
                 // Most completed tasks add no point; the row is then left alone.
                 if self.reset_points.points.iter().any(|p| p.first_workflow_task_completed_id == event.event_id) {
                     rows.push(RowKey::ResetPoints);
                 }
-                rows
-            }
-            Change::Note(Note::PauseSet(_)) => {
-                self.activities.keys().map(|id| RowKey::Activity(*id)).chain([RowKey::Core]).collect()
             }
             Change::Note(note) => {
-                let mut rows = rows_of_note(note);
-                if matches!(note, Note::Buffered { event, .. } if options::changes_priority(event)) {
-                    rows.extend(self.activities.keys().map(|id| RowKey::Activity(*id)));
+                rows_of_note(note, rows);
+                let is_for_all = match note {
+                    Note::PauseSet(_) => true,
+                    Note::Buffered { event, .. } => options::changes_priority(event),
+                    _ => false,
+                };
+                if is_for_all {
+                    rows.extend(all_activities());
                 }
-                rows
             }
-            Change::Soft(_) => Vec::new(),
+            Change::Soft(_) => {}
         }
     }
 
@@ -243,6 +251,7 @@ impl State {
         }
         outgoing::index(&mut state);
         state.items_bytes = size::items_bytes(&state);
+        state.properties_changed();
         updates::order_admitted(&mut state);
         Ok(state)
     }
@@ -308,20 +317,19 @@ fn rows_at_once(attributes: &Attributes, rows: &mut Vec<RowKey>) {
     rows.extend([RowKey::Activity(closed), RowKey::ActivityInput(closed)]);
 }
 
-fn rows_of_note(note: &Note) -> Vec<RowKey> {
+fn rows_of_note(note: &Note, rows: &mut Vec<RowKey>) {
     match note {
-        Note::Created(_) => vec![RowKey::Core, RowKey::Start],
+        Note::Created(_) => rows.extend([RowKey::Core, RowKey::Start]),
         Note::Buffered { sequence, event } => {
-            let mut rows = vec![RowKey::Core, RowKey::Buffered(*sequence)];
+            rows.extend([RowKey::Core, RowKey::Buffered(*sequence)]);
             if let Some(attributes) = &event.attributes {
-                rows_at_once(attributes, &mut rows);
+                rows_at_once(attributes, rows);
             }
-            rows
         }
-        Note::Unbuffered { sequence } => vec![RowKey::Buffered(*sequence)],
-        Note::Flushed { first, next } => (*first..*next).map(RowKey::Buffered).collect(),
-        Note::SignalRequested { request_id } => vec![RowKey::SignalRequest(request_id.clone())],
-        Note::SearchAttribute { .. } => vec![RowKey::SearchAttributes],
+        Note::Unbuffered { sequence } => rows.push(RowKey::Buffered(*sequence)),
+        Note::Flushed { first, next } => rows.extend((*first..*next).map(RowKey::Buffered)),
+        Note::SignalRequested { request_id } => rows.push(RowKey::SignalRequest(request_id.clone())),
+        Note::SearchAttribute { .. } => rows.push(RowKey::SearchAttributes),
         Note::TransientTaskScheduled(_)
         | Note::TaskHeartbeat { .. }
         | Note::TransientTaskFailed { .. }
@@ -334,17 +342,17 @@ fn rows_of_note(note: &Note) -> Vec<RowKey> {
         | Note::ResetFinished
         | Note::DeleteRequested { .. }
         | Note::StartKept(_)
-        | Note::SpeculativeWritten { .. } => vec![RowKey::Core],
-        Note::UpdateForgotten { id } => vec![RowKey::Update(id.clone())],
-        Note::ChildCopied { initiated_event_id } => vec![RowKey::Child(*initiated_event_id)],
-        Note::ErrandDone { errand } => outgoing::rows_of_done(*errand),
-        Note::ActivityStarted(started) => vec![RowKey::Core, RowKey::Activity(started.scheduled_event_id)],
-        Note::Transition => vec![RowKey::Core],
+        | Note::SpeculativeWritten { .. } => rows.push(RowKey::Core),
+        Note::UpdateForgotten { id } => rows.push(RowKey::Update(id.clone())),
+        Note::ChildCopied { initiated_event_id } => rows.push(RowKey::Child(*initiated_event_id)),
+        Note::ErrandDone { errand } => rows.extend(outgoing::rows_of_done(*errand)),
+        Note::ActivityStarted(started) => rows.extend([RowKey::Core, RowKey::Activity(started.scheduled_event_id)]),
+        Note::Transition => rows.push(RowKey::Core),
         Note::ActivityRetried { scheduled_event_id, .. }
         | Note::ActivityReturned { scheduled_event_id }
         | Note::ActivityReady { scheduled_event_id }
         | Note::ActivitySet { scheduled_event_id, .. }
         | Note::ActivityRescheduled { scheduled_event_id, .. }
-        | Note::ActivityHeartbeat { scheduled_event_id, .. } => vec![RowKey::Activity(*scheduled_event_id)],
+        | Note::ActivityHeartbeat { scheduled_event_id, .. } => rows.push(RowKey::Activity(*scheduled_event_id)),
     }
 }

@@ -1,7 +1,7 @@
 //! How much a run keeps besides its history: what its limit is compared to.
 //!
-//! The large items are counted as they come and go, so that the sum costs nothing to know;
-//! what there is only one of is measured when asked.
+//! The large items are counted as they come and go, and memo and search attributes when they change, so that the sum
+//! costs nothing to know.
 
 use prost::Message;
 
@@ -11,9 +11,7 @@ use crate::workflow::state::State;
 /// details, buffered events, request ids of signals, memo and search attributes. Inputs of
 /// activities are part of history.
 pub(crate) fn state_bytes(state: &State) -> usize {
-    let memo = state.memo.as_deref().map_or(0, Message::encoded_len);
-    let search_attributes = state.search_attributes.as_deref().map_or(0, Message::encoded_len);
-    state.items_bytes + memo + search_attributes
+    state.items_bytes + state.properties_bytes
 }
 
 /// Of all items, from nothing.
@@ -35,6 +33,11 @@ impl State {
     #[must_use]
     pub fn transitions(&self) -> u64 {
         self.core.state_transition_count.unsigned_abs()
+    }
+
+    pub(crate) fn properties_changed(&mut self) {
+        let memo = self.memo.as_deref().map_or(0, Message::encoded_len);
+        self.properties_bytes = memo + self.search_attributes.as_deref().map_or(0, Message::encoded_len);
     }
 
     pub(crate) fn item_added(&mut self, bytes: usize) {

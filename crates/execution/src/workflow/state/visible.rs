@@ -2,9 +2,16 @@
 
 use std::sync::Arc;
 
-use temporalio_protos::temporal::api::workflow::v1::WorkflowExecutionInfo;
+use prost::Message as _;
+use prost::encoding::message;
+use temporalio_protos::temporal::api::common::v1::{Memo, SearchAttributes};
 
 use crate::workflow::state::State;
+
+/// Of `WorkflowExecutionInfo`.
+const MEMO_FIELD: u32 = 10;
+const SEARCH_ATTRIBUTES_FIELD: u32 = 11;
+const ROW_BYTES_USUAL: usize = 256;
 
 impl State {
     /// Whether lists show this state as another one than `before`; none: it is new.
@@ -16,18 +23,23 @@ impl State {
             || !is_same(self.search_attributes.as_ref(), before.search_attributes.as_ref())
     }
 
-    /// The row of a list. Sizes are told once they are final.
+    /// The row of a list: an encoded `WorkflowExecutionInfo` that names neither the run nor, unless it has another one, its
+    /// root. Sizes are told once they are final.
     #[must_use]
-    pub fn list_info(&self) -> WorkflowExecutionInfo {
-        let mut info = self.info();
+    pub fn list_row(&self) -> Vec<u8> {
+        let mut info = self.outline();
         if info.close_time.is_none() {
             info.history_length = 0;
             info.history_size_bytes = 0;
             info.state_transition_count = 0;
         }
-        info.auto_reset_points = None;
-        info.most_recent_worker_version_stamp = None;
-        info
+        let mut row = Vec::with_capacity(ROW_BYTES_USUAL);
+        info.encode_raw(&mut row);
+        // From where they are: a copy of a map costs more than its encoding.
+        message::encode(MEMO_FIELD, self.memo().unwrap_or(&Memo::default()), &mut row);
+        let none = SearchAttributes::default();
+        message::encode(SEARCH_ATTRIBUTES_FIELD, self.search_attributes().unwrap_or(&none), &mut row);
+        row
     }
 }
 

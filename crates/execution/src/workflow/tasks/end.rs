@@ -52,7 +52,7 @@ fn write_terminated_with(step: &mut Step<'_>, reason: String, details: Option<Pa
 
 /// The decision, unless it would make the run larger than allowed: then the run is
 /// terminated instead and the caller learns why.
-pub(crate) fn within_limits(before: &State, step: &mut Step<'_>, completes_task: bool, reply: Reply) -> Decision {
+pub(crate) fn within_limits(before: &State, step: Step<'_>, completes_task: bool, reply: Reply) -> Decision {
     let core = &step.state.core;
     let written = core.history_size_bytes - before.core.history_size_bytes;
     let reason = if !step.state.is_running() {
@@ -67,14 +67,14 @@ pub(crate) fn within_limits(before: &State, step: &mut Step<'_>, completes_task:
         None
     };
     if let Some(reason) = reason {
-        return terminated(before, step, reason, reason.to_owned(), None);
+        return terminated(before, &step, reason, reason.to_owned(), None);
     }
     // Only a worker sends so much at once: other requests are bounded by the size of a blob.
     let limit = step.limits.transaction_bytes_max;
     if completes_task && written > limit as u64 {
         let message = format!("transaction size of {written} bytes exceeds limit of {limit} bytes");
         let details = Payloads { payloads: vec![json_string(&message)] };
-        return terminated(before, step, TRANSACTION_SIZE_EXCEEDS_LIMIT, message, Some(details));
+        return terminated(before, &step, TRANSACTION_SIZE_EXCEEDS_LIMIT, message, Some(details));
     }
     step.finish(reply)
 }

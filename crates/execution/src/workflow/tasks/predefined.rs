@@ -122,7 +122,7 @@ fn add_build(step: &mut Step<'_>, completed: &WorkflowTaskCompletedEventAttribut
         }
     }
     if !list.is_empty() {
-        set(step, BUILD_IDS, format!("[{list}]"));
+        set(step, BUILD_IDS, ["[", &list, "]"].concat());
     } else if !known.is_empty() {
         step.note(Note::SearchAttribute { name: BUILD_IDS.to_owned(), value: None });
     }

@@ -244,7 +244,7 @@ fn response(state: &State, resend: Resend) -> WorkflowTaskStarted {
         response,
         history_first_event_id: if state.is_sticky() { previous + 1 } else { 1 },
         history_next_event_id: state.core.next_event_id,
-        tail: held_events(state).map(|event| *event).collect(),
+        tail: held_events(state).collect(),
         token: token(state),
     }
 }
