@@ -29,6 +29,7 @@ mod kinds;
 mod leader;
 mod limits;
 mod news;
+mod pace;
 mod query;
 mod readers;
 mod reads;

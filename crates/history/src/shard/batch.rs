@@ -4,6 +4,7 @@ use api::internal::PartitionKey;
 use cluster::FusedTask;
 use consensus::Writes;
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 use traces::Span;
 
 use super::errands::Errand;
@@ -117,6 +118,7 @@ impl Building {
 /// A proposed batch.
 pub(super) struct InFlight {
     pub(super) seq: u64,
+    pub(super) proposed: Instant,
     pub(super) after: AfterCommit,
 }
 

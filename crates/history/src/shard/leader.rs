@@ -37,6 +37,7 @@ use super::input::{Answer, Input, ReplyTo};
 use super::kinds::Kept;
 use super::limits::NamespaceLimits;
 use super::news::{self, News};
+use super::pace::Pace;
 use super::query::BufferedQuery;
 use super::readers::Readers;
 use super::reclaim::Reclaim;
@@ -139,6 +140,9 @@ pub(super) struct Leader {
     /// Sequence and log index of batches that are committed but not known to be applied.
     pub(super) unapplied: VecDeque<(u64, u64)>,
     in_flight: VecDeque<InFlight>,
+    pace: Pace,
+    /// Nothing is evaluated until then, unless a timer is due.
+    paused_until: Option<Instant>,
     commits: FuturesOrdered<Commit>,
     barriers: FuturesUnordered<Barrier>,
     /// Answers that show only committed state.
@@ -187,6 +191,8 @@ impl Leader {
             applied_seq: next_seq - 1,
             unapplied: VecDeque::new(),
             in_flight: VecDeque::new(),
+            pace: Pace::new(Instant::now()),
+            paused_until: None,
             commits: FuturesOrdered::new(),
             barriers: FuturesUnordered::new(),
             ready: Vec::new(),
@@ -317,6 +323,7 @@ impl Leader {
         let mut news = news::of(&self.context, tenure, shutdown);
         let mut alarm = pin!(sleep_until(Instant::now()));
         loop {
+            self.end_pause();
             // Or a flood of due timers takes each place in the pipeline as it comes free, and no request gets one.
             let gives_way = pulled.is_empty() && !inputs.is_empty();
             let wake = match self.turn(pulled, self.has_room() && !gives_way) {
@@ -379,7 +386,12 @@ impl Leader {
     }
 
     fn has_room(&self) -> bool {
-        self.in_flight.len() < self.context.config.pipeline_depth
+        self.in_flight.len() < self.context.config.pipeline_depth && self.paused_until.is_none()
+    }
+
+    fn end_pause(&mut self) {
+        self.paused_until
+            .take_if(|until| Instant::now() >= *until || self.timers.next_wake() <= self.context.clock.now());
     }
 
     /// Everything that can be done now: requests, the last of `pulled` first, and a piece of the chores, which nobody
@@ -481,15 +493,19 @@ impl Leader {
         let Building { writes, after, .. } = mem::replace(&mut self.building, next);
         let fence = Fence { term: self.term, seq: self.next_seq, shard_epoch: self.context.group.shard_epoch() };
         self.commits.push_back(Box::pin(self.context.group.propose(Proposal { fence, writes })));
-        self.in_flight.push_back(InFlight { seq: self.next_seq, after });
+        let proposed = Instant::now();
+        let waiting = after.replies.len() + self.in_flight.iter().map(|other| other.after.replies.len()).sum::<usize>();
+        self.paused_until = self.pace.pause(waiting, self.now).map(|pause| proposed + pause);
+        self.in_flight.push_back(InFlight { seq: self.next_seq, proposed, after });
         self.next_seq += 1;
     }
 
     fn on_commit(&mut self, commit: Result<Proposed, ProposeError>) -> Result<(), Stop> {
         let Proposed { index } = commit.map_err(Stop::Propose)?;
-        let InFlight { seq, after } = self.in_flight.pop_front().expect("one commit for each proposal");
+        let InFlight { seq, proposed, after } = self.in_flight.pop_front().expect("one commit for each proposal");
         self.committed_seq = seq;
         self.unapplied.push_back((seq, index));
+        self.pace.note_commit(proposed, Instant::now());
         self.act(after);
         Ok(())
     }
@@ -590,6 +606,9 @@ impl Leader {
         }
         let now = self.context.clock.now();
         let timer = Instant::now() + self.timers.next_wake().since(now).min(SLEEP_MAX);
+        if let Some(until) = self.paused_until {
+            return timer.min(until);
+        }
         let left = Some(self.patient_until).filter(|_| self.search.has_left_some() && self.search.is_idle());
         let retries = [self.dispatch.next_retry(), self.errands.next_retry(), self.archival.next_retry(), left];
         retries.into_iter().flatten().fold(timer, Instant::min)

@@ -18,6 +18,7 @@ mod crash;
 mod dispatch;
 mod failover;
 mod histories;
+mod pace;
 mod pages;
 mod queries;
 mod reset_children;

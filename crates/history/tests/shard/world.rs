@@ -45,7 +45,7 @@ impl Clock for TestClock {
 pub(crate) struct World {
     pub(crate) node: NodeId,
     pub(crate) members: Vec<Member>,
-    disk: MemoryDisk,
+    pub(crate) disk: MemoryDisk,
     pub(crate) kv: MemoryKv,
     pub(crate) counts: Arc<Counts>,
     entropy: Arc<SeededEntropy>,
