@@ -3,6 +3,7 @@
 import contextlib
 import itertools
 import json
+import os
 import signal
 import subprocess
 import tempfile
@@ -27,23 +28,24 @@ def bench(binary: str, servers: DevServer | Cluster, load: list[str]) -> dict:
     return json.loads(subprocess.run(bench_command(binary, servers, load), stdout=subprocess.PIPE, text=True, check=True).stdout)
 
 
-def send(processes: tuple[subprocess.Popen, ...], number: int) -> None:
-    for process in processes:
-        process.send_signal(number)
+def send(servers: DevServer | Cluster, client: subprocess.Popen, number: int) -> None:
+    for pid in servers.pids:
+        os.kill(pid, number)
+    client.send_signal(number)
 
 
-def in_short_turns(binary: str, nodes: tuple[DevServer, DevServer], load: list[str]) -> tuple[dict, ...]:
+def in_short_turns(binary: str, both: tuple[DevServer | Cluster, ...], load: list[str]) -> tuple[dict, ...]:
     """The reports of both, each of which was stopped with its load while the other ran. Latencies mean nothing then."""
     with contextlib.ExitStack() as stack:
-        sides = [(node.process, subprocess.Popen(bench_command(binary, node, load), stdout=subprocess.PIPE)) for node in nodes]
-        for server, client in sides:
-            stack.callback(server.send_signal, signal.SIGCONT)
+        sides = [(servers, subprocess.Popen(bench_command(binary, servers, load), stdout=subprocess.PIPE)) for servers in both]
+        for servers, client in sides:
+            stack.callback(send, servers, client, signal.SIGCONT)
             stack.callback(client.kill)
-            send((server, client), signal.SIGSTOP)
+            send(servers, client, signal.SIGSTOP)
         for side in itertools.cycle(sides):
-            send(side, signal.SIGCONT)
+            send(*side, signal.SIGCONT)
             time.sleep(TURN_SECONDS)
-            send(side, signal.SIGSTOP)
+            send(*side, signal.SIGSTOP)
             codes = [client.poll() for _, client in sides]
             assert not any(codes), "a load has failed"
             if None not in codes:
