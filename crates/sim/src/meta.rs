@@ -36,13 +36,8 @@ const QUICK: &[Planted] = &[
     Planted::HandOutTwice,
 ];
 /// Seeds that have found what the first ones do not: they are tried before the others.
-const HINTS: &[(Planted, u64)] = &[
-    (Planted::ForgetFence, 29),
-    (Planted::VoteTooSoon, 24),
-    (Planted::ReadUncommitted, 29),
-    (Planted::DoubleErrand, 82),
-    (Planted::HandOutTwice, 96),
-];
+const HINTS: &[(Planted, u64)] =
+    &[(Planted::ForgetFence, 29), (Planted::VoteTooSoon, 24), (Planted::ReadUncommitted, 34)];
 /// Seeds whose trace is compared with itself.
 const REPEATED_SEEDS: [u64; 3] = [1, 2, 3];
 
