@@ -8,6 +8,7 @@
 //! A crash goes back to the last flush. What lives shorter than until the next one never
 //! reaches a file, not even as a deletion. See `docs/rfd/0012-state-without-a-journal.md`.
 
+mod arena;
 mod block;
 mod compaction;
 mod file;
@@ -16,6 +17,7 @@ mod layer;
 mod manifest;
 mod memtable;
 mod prefix;
+mod rows;
 
 use std::io;
 use std::ops::{Bound, Range};
@@ -30,7 +32,7 @@ use self::file::{BlockCache, BlockWeight, SortedFile, Writer, file_name};
 use self::filter::KeyHash;
 use self::layer::{Found, Layer, Merge, Way, join_ranges};
 use self::manifest::Manifest;
-use self::memtable::{Key, Memtable};
+use self::memtable::Memtable;
 pub use self::prefix::PrefixExtractor;
 use super::{Batch, Kv, KvError, KvSnapshot, Op, Pairs, Scan};
 use crate::disk::Disk;
@@ -49,7 +51,7 @@ pub struct LsmConfig {
 
 impl Default for LsmConfig {
     fn default() -> Self {
-        Self { memtable_bytes: 128 << 20, cache_bytes: 32 << 20, has_thread: true, prefixes: PrefixExtractor::NONE }
+        Self { memtable_bytes: 160 << 20, cache_bytes: 32 << 20, has_thread: true, prefixes: PrefixExtractor::NONE }
     }
 }
 
@@ -58,6 +60,8 @@ const BLOCK_BYTES_USUAL: usize = 32 << 10;
 const SEALED_MAX: usize = 16;
 /// What a deleted range hides at least, for want of knowing.
 const ROWS_PER_RANGE: u64 = 4;
+/// Of so many rows of a new file the older ones are asked, to estimate how much it hides.
+const HIDING_SAMPLES: u64 = 4096;
 /// Rows of the active memtable that are looked at beyond those that a page needs.
 const PAGE_SLACK_ROWS: usize = 32;
 
@@ -138,7 +142,7 @@ impl Kv for LsmKv {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, KvError> {
         let version = {
             let state = self.shared.read();
-            match state.active.find(&Key::new(key)) {
+            match state.active.find(key) {
                 Found::Value(value) => return Ok(Some(Bytes::copy_from_slice(value))),
                 Found::Deleted => return Ok(None),
                 Found::Nothing => Arc::clone(&state.version),
@@ -157,7 +161,7 @@ impl Kv for LsmKv {
                 (Arc::clone(&state.version), state.active.part(bounds, scan.reverse, (rows_max, bytes_max)))
             };
             // Short only when much of it was deletions: once more, with more of it.
-            if let Some(pairs) = version.scan(Some(&part), edge.as_ref(), scan)? {
+            if let Some(pairs) = version.scan(Some(&part), edge.as_deref(), scan)? {
                 return Ok(pairs);
             }
             (rows_max, bytes_max) = (rows_max.saturating_mul(8), bytes_max.saturating_mul(8));
@@ -239,11 +243,12 @@ impl KvSnapshot for LsmSnapshot {
 
 impl State {
     fn seal(&mut self) {
-        if self.active.is_empty() {
+        // Also an empty one keeps the bytes of what it had.
+        let table = std::mem::take(&mut self.active);
+        if table.is_empty() {
             return;
         }
-        let table = Arc::new(std::mem::take(&mut self.active));
-        let sealed = std::iter::once(table).chain(self.version.sealed.iter().cloned()).collect();
+        let sealed = std::iter::once(Arc::new(table)).chain(self.version.sealed.iter().cloned()).collect();
         self.version = Arc::new(Version { sealed, files: self.version.files.clone(), ..*self.version });
     }
 }
@@ -259,22 +264,16 @@ impl Version {
 
     fn may_hold(&self, key: &[u8]) -> bool {
         let hash = KeyHash::of(key);
-        let is_sealed = !self.sealed.is_empty() && {
-            let key = Key::new(key);
-            self.sealed.iter().any(|table| table.holds(&key))
-        };
+        let is_sealed = self.sealed.iter().any(|table| table.rows().get(key).is_some());
         is_sealed || self.files.iter().any(|file| file.may_hold(hash))
     }
 
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, KvError> {
-        if !self.sealed.is_empty() {
-            let key = Key::new(key);
-            for table in &self.sealed {
-                match table.find(&key) {
-                    Found::Value(value) => return Ok(Some(Bytes::copy_from_slice(value))),
-                    Found::Deleted => return Ok(None),
-                    Found::Nothing => {}
-                }
+        for table in &self.sealed {
+            match table.find(key) {
+                Found::Value(value) => return Ok(Some(Bytes::copy_from_slice(value))),
+                Found::Deleted => return Ok(None),
+                Found::Nothing => {}
             }
         }
         let (hash, prefix) = (KeyHash::of(key), self.prefixes.of_key(key));
@@ -293,7 +292,7 @@ impl Version {
 
     /// `newest` lies over all other layers, but knows nothing behind `edge`: `None` when the
     /// page would need more.
-    fn scan(&self, newest: Option<&Memtable>, edge: Option<&Key>, scan: &Scan) -> Result<Option<Pairs>, KvError> {
+    fn scan(&self, newest: Option<&Memtable>, edge: Option<&[u8]>, scan: &Scan) -> Result<Option<Pairs>, KvError> {
         let Some(bounds) = scan.bounds() else { return Ok(Some(Vec::new())) };
         let way = if scan.reverse { Way::Descending } else { Way::Ascending };
         let page = || {
@@ -302,8 +301,7 @@ impl Version {
             let (mut pairs, mut bytes) = (Vec::new(), 0);
             while !scan.is_full(pairs.len(), bytes) && merge.advance()? {
                 let Some((key, value)) = merge.row() else { break };
-                let is_known =
-                    edge.is_none_or(|edge| if scan.reverse { key >= edge.bytes() } else { key <= edge.bytes() });
+                let is_known = edge.is_none_or(|edge| if scan.reverse { key >= edge } else { key <= edge });
                 if !is_known {
                     return Ok(None);
                 }
@@ -468,8 +466,9 @@ impl Shared {
             files.last_number
         };
         let extractor = self.config.prefixes;
-        let rows_max = layers.iter().map(|layer| layer.rows_max()).sum();
-        let prefixes_max = layers.iter().map(|layer| layer.prefixes_max(extractor)).sum();
+        let rows_max: u64 = layers.iter().map(|layer| layer.rows_max()).sum();
+        let prefixes_max = layers.iter().map(|layer| layer.prefixes_max()).sum();
+        let stride = (rows_max / HIDING_SAMPLES).max(1);
         let write = || {
             let mut writer = Writer::create(&*self.disk, number, rows_max, extractor, prefixes_max)?;
             let mut merge = Merge::new(layers.iter().copied(), (Bound::Unbounded, Bound::Unbounded), Way::Bulk)?;
@@ -479,11 +478,14 @@ impl Shared {
                 }
                 let Some((key, value)) = merge.row() else { break };
                 let hash = KeyHash::of(key);
-                let is_hiding = older.iter().any(|file| file.may_hold(hash));
-                if is_hiding || value.is_some() {
-                    writer.facts.hiding += u64::from(is_hiding);
-                    writer.add(key, hash, value)?;
-                }
+                let is_hiding = || older.iter().any(|file| file.may_hold(hash));
+                writer.facts.hiding += match value {
+                    None if is_hiding() => 1,
+                    None => continue,
+                    Some(_) if hash.is_one_of(stride) && is_hiding() => stride,
+                    Some(_) => 0,
+                };
+                writer.add(key, hash, value)?;
             }
             if !older.is_empty() {
                 join_ranges(layers.iter().copied(), |start, end| {

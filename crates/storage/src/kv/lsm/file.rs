@@ -17,6 +17,7 @@ use super::block::{self, Block};
 use super::filter::{Filter, KeyHash};
 use super::layer::{Found, Span, Way};
 use super::prefix::{PrefixExtractor, PrefixFilter};
+use super::rows::Row;
 use crate::disk::{Disk, DiskFile, OpenMode};
 use crate::kv::KeyRange;
 
@@ -267,7 +268,7 @@ impl<'a> FileCursor<'a> {
         Ok(cursor)
     }
 
-    pub(super) fn row(&self) -> Option<(&[u8], Option<&[u8]>)> {
+    pub(super) fn row(&self) -> Option<Row<'_>> {
         let row = self.block.as_ref()?.row(self.row);
         let is_within = match (self.way, self.bounds) {
             (Way::Descending, (Bound::Included(start), _)) => row.0 >= start,
@@ -332,6 +333,7 @@ pub(super) struct Writer {
     /// The rows of the block that is being filled, and where it begins.
     raw: Vec<u8>,
     from: Box<[u8]>,
+    /// The last key of the block before.
     last: Vec<u8>,
     rows: Vec<Fence>,
     /// Once there is a deleted range, no row follows.
@@ -377,13 +379,15 @@ impl Writer {
         if self.raw.is_empty() {
             self.from = separator(&self.last, key).into();
         }
-        self.last.clear();
-        self.last.extend_from_slice(key);
         self.hashes.push(hash);
         self.prefixes.add_row(self.extractor.of_key(key));
         self.facts.rows += 1;
         block::push_row(&mut self.raw, key, value);
-        if self.raw.len() >= BLOCK_BYTES { self.end_block() } else { Ok(()) }
+        if self.raw.len() < BLOCK_BYTES {
+            return Ok(());
+        }
+        key.clone_into(&mut self.last);
+        self.end_block()
     }
 
     /// After all rows, ascending: hides what older files hold in `start <= key < end`.
@@ -431,7 +435,8 @@ impl Writer {
     }
 
     fn write_index(&mut self) {
-        let mut index = Vec::new();
+        let begin = self.out.len();
+        let index = &mut self.out;
         index.extend_from_slice(&self.facts.rows.to_le_bytes());
         index.extend_from_slice(&self.facts.hiding.to_le_bytes());
         for fences in [&self.rows, self.ranges.as_ref().unwrap_or(&Vec::new())] {
@@ -443,14 +448,14 @@ impl Writer {
                 index.extend_from_slice(from);
             }
         }
-        index.extend(self.filter.to_bytes());
+        self.filter.write(index);
+        let index = &self.out[begin..];
         let mut footer = Vec::with_capacity(FOOTER_BYTES);
         footer.extend_from_slice(MAGIC);
-        footer.extend_from_slice(&(self.at + self.out.len() as u64).to_le_bytes());
+        footer.extend_from_slice(&(self.at + begin as u64).to_le_bytes());
         footer.extend_from_slice(&(index.len() as u64).to_le_bytes());
-        footer.extend_from_slice(&crc32c::crc32c(&index).to_le_bytes());
+        footer.extend_from_slice(&crc32c::crc32c(index).to_le_bytes());
         footer.extend_from_slice(&crc32c::crc32c(&footer).to_le_bytes());
-        self.out.append(&mut index);
         self.out.append(&mut footer);
     }
 

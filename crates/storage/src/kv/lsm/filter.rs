@@ -1,17 +1,21 @@
 //! Which keys a file may hold: a Bloom filter whose bits for one key lie in one cache line.
-//! About one of fifty keys that are not there passes.
+//! About one of two hundred keys that are not there passes.
 
 use xxhash_rust::xxh3::xxh3_64;
 
-const BITS_PER_KEY: u64 = 10;
+/// Only of new filters: those that are read have the size that they were given.
+const BITS_PER_KEY: u64 = 12;
 const PROBES: u32 = 6;
-/// A line of 512 bits.
-const LINE_WORDS: usize = 8;
+const LINE_BYTES: usize = size_of::<Line>();
 const MIX: u64 = 0x9E37_79B9_7F4A_7C15;
 
 pub(super) struct Filter {
-    words: Vec<u64>,
+    lines: Vec<Line>,
 }
+
+#[derive(Clone, Default)]
+#[repr(align(64))]
+struct Line([u64; 8]);
 
 /// What a filter wants to know of a key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -21,40 +25,48 @@ impl KeyHash {
     pub(super) fn of(key: &[u8]) -> Self {
         Self(xxh3_64(key))
     }
+
+    /// True for one of `keys` keys, as if by chance.
+    pub(super) fn is_one_of(self, keys: u64) -> bool {
+        self.0.is_multiple_of(keys)
+    }
 }
 
 impl Filter {
     /// For up to `keys` keys.
     pub(super) fn new(keys: u64) -> Self {
-        let lines = (keys * BITS_PER_KEY).div_ceil(512).max(1);
-        Self { words: vec![0; lines as usize * LINE_WORDS] }
+        let lines = (keys * BITS_PER_KEY).div_ceil(8 * LINE_BYTES as u64).max(1);
+        Self { lines: vec![Line::default(); lines as usize] }
     }
 
     pub(super) fn from_bytes(bytes: &[u8]) -> Option<Self> {
-        let (words, rest) = bytes.as_chunks::<8>();
-        let is_whole = rest.is_empty() && !words.is_empty() && words.len().is_multiple_of(LINE_WORDS);
-        is_whole.then(|| Self { words: words.iter().map(|word| u64::from_le_bytes(*word)).collect() })
+        let (lines, rest) = bytes.as_chunks::<LINE_BYTES>();
+        let read = |line: &[u8; LINE_BYTES]| Line(std::array::from_fn(|at| u64::from_le_bytes(line.as_chunks().0[at])));
+        (rest.is_empty() && !lines.is_empty()).then(|| Self { lines: lines.iter().map(read).collect() })
     }
 
-    pub(super) fn to_bytes(&self) -> impl Iterator<Item = u8> {
-        self.words.iter().flat_map(|word| word.to_le_bytes())
+    pub(super) fn write(&self, out: &mut Vec<u8>) {
+        out.reserve(self.lines.len() * LINE_BYTES);
+        self.lines.iter().flat_map(|line| line.0).for_each(|word| out.extend(word.to_le_bytes()));
     }
 
     pub(super) fn add(&mut self, key: KeyHash) {
         let line = self.line(key);
+        let Line(words) = &mut self.lines[line];
         for (word, bit) in probes(key) {
-            self.words[line + word] |= bit;
+            words[word] |= bit;
         }
     }
 
+    /// Looks at all bits, even after one that is missing. A branch on each would be a toss of a coin, and the processor could
+    /// not go on to the filter of the next file while it waits for the line of this one.
     pub(super) fn may_hold(&self, key: KeyHash) -> bool {
-        let line = self.line(key);
-        probes(key).all(|(word, bit)| self.words[line + word] & bit != 0)
+        let Line(words) = &self.lines[self.line(key)];
+        probes(key).fold(0, |missing, (word, bit)| missing | bit & !words[word]) == 0
     }
 
     fn line(&self, key: KeyHash) -> usize {
-        let lines = (self.words.len() / LINE_WORDS) as u64;
-        (((key.0 >> 32) * lines) >> 32) as usize * LINE_WORDS
+        (((key.0 >> 32) * self.lines.len() as u64) >> 32) as usize
     }
 }
 
@@ -77,9 +89,11 @@ mod tests {
         let mut filter = Filter::new(u64::from(KEYS));
         let hash = |number: u32| KeyHash::of(&number.to_be_bytes());
         (0..KEYS).for_each(|number| filter.add(hash(number)));
-        let filter = Filter::from_bytes(&filter.to_bytes().collect::<Vec<_>>()).expect("as it was written");
+        let mut bytes = Vec::new();
+        filter.write(&mut bytes);
+        let filter = Filter::from_bytes(&bytes).expect("as it was written");
         assert!((0..KEYS).all(|number| filter.may_hold(hash(number))));
         let wrong = (KEYS..2 * KEYS).filter(|&number| filter.may_hold(hash(number))).count();
-        assert!(wrong < KEYS as usize / 30, "{wrong} of {KEYS}");
+        assert!(wrong < KEYS as usize / 170, "{wrong} of {KEYS}");
     }
 }

@@ -1,13 +1,11 @@
 //! The store as layers, newest first: what a layer says of a key hides what older ones say.
 //! Reads and compactions are the same merge of them.
 
-use std::collections::btree_map::Range;
 use std::io;
-use std::ops::Bound;
 
 use super::file::{FileCursor, SortedFile};
-use super::memtable::{Key, Memtable, Value, range};
-use super::prefix::PrefixExtractor;
+use super::memtable::Memtable;
+use super::rows::Row;
 use crate::kv::KeyRange;
 
 /// What one layer says of a key.
@@ -51,9 +49,10 @@ impl<'a> Layer<'a> {
         }
     }
 
-    pub(super) fn prefixes_max(self, extractor: PrefixExtractor) -> u64 {
+    /// Those in memory are not counted, which would read each key once more. Their filter is too large until it is merged.
+    pub(super) fn prefixes_max(self) -> u64 {
         match self {
-            Self::Memory(table) => extractor.count(table.rows().keys().map(Key::bytes)) + table.ranges().len() as u64,
+            Self::Memory(table) => (table.rows().len() + table.ranges().len()) as u64,
             Self::File(file) => file.prefixes_max(),
         }
     }
@@ -67,7 +66,8 @@ impl<'a> Layer<'a> {
 
     fn rows(self, bounds: KeyRange<'a>, way: Way) -> io::Result<Cursor<'a>> {
         match self {
-            Self::Memory(table) => Ok(Cursor::memory(range(table.rows(), bounds), way)),
+            Self::Memory(table) if way == Way::Descending => Ok(Cursor::memory(table.rows().range(bounds).rev())),
+            Self::Memory(table) => Ok(Cursor::memory(table.rows().range(bounds))),
             Self::File(file) => Ok(Cursor::File(file.rows(bounds, way)?)),
         }
     }
@@ -75,10 +75,7 @@ impl<'a> Layer<'a> {
     /// The deleted ranges, ascending, each from its key to its value.
     pub(super) fn ranges(self) -> io::Result<Cursor<'a>> {
         match self {
-            Self::Memory(table) => {
-                let all = (Bound::Unbounded, Bound::Unbounded);
-                Ok(Cursor::memory(range(table.ranges(), all), Way::Bulk))
-            }
+            Self::Memory(table) => Ok(Cursor::memory(table.ranges())),
             Self::File(file) => Ok(Cursor::File(file.ranges()?)),
         }
     }
@@ -95,38 +92,30 @@ pub(super) enum Way {
 
 /// A place among the rows of a layer.
 pub(super) enum Cursor<'a> {
-    Memory { rest: Range<'a, Key, Value>, now: Option<(&'a Key, &'a Value)>, way: Way },
+    Memory { now: Option<Row<'a>>, rest: Box<dyn Iterator<Item = Row<'a>> + 'a> },
     File(FileCursor<'a>),
 }
 
 impl<'a> Cursor<'a> {
-    fn memory(rest: Range<'a, Key, Value>, way: Way) -> Self {
-        let mut cursor = Self::Memory { rest, now: None, way };
-        if let Self::Memory { rest, now, way } = &mut cursor {
-            *now = step(rest, *way);
-        }
-        cursor
+    fn memory(mut rows: impl Iterator<Item = Row<'a>> + 'a) -> Self {
+        Self::Memory { now: rows.next(), rest: Box::new(rows) }
     }
 
-    /// The key and the value, `None` for a deletion; nothing behind the last row.
-    pub(super) fn row(&self) -> Option<(&[u8], Option<&[u8]>)> {
+    /// Nothing behind the last row.
+    pub(super) fn row(&self) -> Option<Row<'_>> {
         match self {
-            Self::Memory { now, .. } => now.map(|(key, value)| (key.bytes(), value.as_deref())),
+            Self::Memory { now, .. } => *now,
             Self::File(cursor) => cursor.row(),
         }
     }
 
     pub(super) fn advance(&mut self) -> io::Result<()> {
         match self {
-            Self::Memory { rest, now, way } => *now = step(rest, *way),
+            Self::Memory { now, rest } => *now = rest.next(),
             Self::File(cursor) => cursor.advance()?,
         }
         Ok(())
     }
-}
-
-fn step<'a>(rest: &mut Range<'a, Key, Value>, way: Way) -> Option<(&'a Key, &'a Value)> {
-    if way == Way::Descending { rest.next_back() } else { rest.next() }
 }
 
 /// The newest row of each key that no newer layer hides, deletions included.
@@ -177,7 +166,7 @@ impl<'a> Merge<'a> {
     }
 
     /// Where the last [`Merge::advance`] has got to.
-    pub(super) fn row(&self) -> Option<(&[u8], Option<&[u8]>)> {
+    pub(super) fn row(&self) -> Option<Row<'_>> {
         self.heads[self.at?].cursor.row()
     }
 

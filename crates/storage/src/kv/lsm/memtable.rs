@@ -2,161 +2,116 @@
 //! were deleted.
 
 use std::collections::BTreeMap;
-use std::collections::btree_map::Range;
 use std::ops::Bound;
 
 use super::layer::{Found, Span};
+use super::rows::{Row, Rows};
 use crate::kv::KeyRange;
 
-/// What a row costs beside its bytes, about.
-const ROW_BYTES: usize = 80;
+/// What a deleted range costs beside its keys, about.
+const RANGE_BYTES: usize = 80;
 /// Everybody waits while rows are removed.
 const REMOVED_MAX: usize = 4096;
 
-/// `None` deletes.
-pub(super) type Value = Option<Box<[u8]>>;
-pub(super) type Rows = BTreeMap<Key, Value>;
-
-/// A key with its first bytes at hand: most comparisons end there.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Key {
-    head: u64,
-    bytes: Box<[u8]>,
-}
-
-impl Key {
-    pub(super) fn new(bytes: &[u8]) -> Self {
-        let mut head = [0; 8];
-        let len = bytes.len().min(8);
-        head[..len].copy_from_slice(&bytes[..len]);
-        Self { head: u64::from_be_bytes(head), bytes: bytes.into() }
-    }
-
-    pub(super) fn bytes(&self) -> &[u8] {
-        &self.bytes
-    }
-}
+/// From key to value.
+type Ranges = BTreeMap<Box<[u8]>, Box<[u8]>>;
 
 #[derive(Default)]
 pub(super) struct Memtable {
     rows: Rows,
-    /// Deleted ranges from key to value, none touching another. They hide what older layers
-    /// hold; rows of this one are newer.
-    ranges: Rows,
-    bytes: usize,
+    /// None touches another. They hide what older layers hold; rows of this one are newer.
+    ranges: Ranges,
+    ranges_bytes: usize,
 }
 
 impl Memtable {
     pub(super) fn is_empty(&self) -> bool {
-        self.rows.is_empty() && self.ranges.is_empty()
+        self.rows.len() == 0 && self.ranges.is_empty()
     }
 
-    /// What it takes in memory, about.
+    /// What it takes in memory, about; also when it is empty again.
     pub(super) fn bytes(&self) -> usize {
-        self.bytes
+        self.rows.bytes() + self.ranges_bytes
     }
 
     pub(super) fn rows(&self) -> &Rows {
         &self.rows
     }
 
-    pub(super) fn ranges(&self) -> &Rows {
-        &self.ranges
+    /// Ascending, each from its key to its value.
+    pub(super) fn ranges(&self) -> impl ExactSizeIterator<Item = Row<'_>> {
+        self.ranges.iter().map(|(start, end)| (&**start, Some(&**end)))
     }
 
     pub(super) fn put(&mut self, key: &[u8], value: &[u8]) {
-        self.insert(key, Some(value.into()));
+        self.rows.insert((key, Some(value)));
     }
 
     pub(super) fn delete(&mut self, key: &[u8]) {
-        self.insert(key, None);
+        self.rows.insert((key, None));
     }
 
     /// Deletes a key that no older layer holds: nothing has to be remembered of it.
     pub(super) fn forget(&mut self, key: &[u8]) {
-        if let Some(value) = self.rows.remove(&Key::new(key)) {
-            self.bytes -= row_bytes(key, &value);
-        }
+        self.rows.remove(key);
     }
 
     /// Whether there are more rows in `start <= key < end` than are removed in no time.
     pub(super) fn holds_many(&self, start: &[u8], end: &[u8]) -> bool {
-        self.rows.range(Key::new(start)..Key::new(end)).nth(REMOVED_MAX).is_some()
+        self.rows.range((Bound::Included(start), Bound::Excluded(end))).nth(REMOVED_MAX).is_some()
     }
 
     /// Deletes `start <= key < end`, which must not be empty; `is_hiding` when older layers
     /// may hold something there.
     pub(super) fn delete_range(&mut self, start: &[u8], end: &[u8], is_hiding: bool) {
-        let (from, until) = (Key::new(start), Key::new(end));
-        let gone: Vec<Key> = self.rows.range(&from..&until).map(|(key, _)| key.clone()).collect();
+        let within = self.rows.range((Bound::Included(start), Bound::Excluded(end)));
+        let gone: Vec<Box<[u8]>> = within.map(|(key, _)| key.into()).collect();
         for key in gone {
-            if let Some(value) = self.rows.remove(&key) {
-                self.bytes -= row_bytes(&key.bytes, &value);
-            }
+            self.rows.remove(&key);
         }
         if is_hiding {
-            self.hide(from, until);
+            self.hide(start.into(), end.into());
         }
     }
 
     /// Adds a deleted range, joined with those that it touches.
-    fn hide(&mut self, mut from: Key, mut until: Key) {
-        let touching: Vec<Key> = self
-            .ranges
-            .range(..=&until)
-            .rev()
-            .take_while(|(_, end)| end.as_deref() >= Some(from.bytes()))
-            .map(|(start, _)| start.clone())
-            .collect();
-        for start in touching {
-            let end = self.ranges.remove(&start).flatten().unwrap_or_default();
-            self.bytes -= start.bytes.len() + end.len() + ROW_BYTES;
-            until = until.max(Key::new(&end));
-            from = from.min(start);
+    fn hide(&mut self, mut from: Box<[u8]>, mut until: Box<[u8]>) {
+        while let Some((start, _)) = self.range_before(&until).filter(|(_, end)| **end >= *from) {
+            let start = Box::<[u8]>::from(start);
+            let end = self.ranges.remove(&start).unwrap_or_default();
+            self.ranges_bytes -= start.len() + end.len() + RANGE_BYTES;
+            (from, until) = (from.min(start), until.max(end));
         }
-        self.bytes += from.bytes.len() + until.bytes.len() + ROW_BYTES;
-        self.ranges.insert(from, Some(until.bytes));
+        self.ranges_bytes += from.len() + until.len() + RANGE_BYTES;
+        self.ranges.insert(from, until);
     }
 
-    fn insert(&mut self, key: &[u8], value: Value) {
-        self.bytes += row_bytes(key, &value);
-        if let Some(before) = self.rows.insert(Key::new(key), value) {
-            self.bytes -= row_bytes(key, &before);
-        }
-    }
-
-    pub(super) fn holds(&self, key: &Key) -> bool {
-        self.rows.contains_key(key)
-    }
-
-    pub(super) fn find(&self, key: &Key) -> Found<'_> {
+    pub(super) fn find(&self, key: &[u8]) -> Found<'_> {
         match self.rows.get(key) {
-            Some(Some(value)) => Found::Value(value),
-            Some(None) => Found::Deleted,
-            None if self.range_before(key).is_some_and(|(_, end)| key.bytes() < end) => Found::Deleted,
+            Some((_, value)) => value.map_or(Found::Deleted, Found::Value),
+            None if self.range_before(key).is_some_and(|(_, end)| key < end) => Found::Deleted,
             None => Found::Nothing,
         }
     }
 
     /// The last deleted range that does not begin behind the key.
-    fn range_before(&self, key: &Key) -> Option<(&Key, &[u8])> {
-        let (start, end) = self.ranges.range(..=key).next_back()?;
-        Some((start, end.as_deref()?))
+    fn range_before(&self, key: &[u8]) -> Option<(&[u8], &[u8])> {
+        let (start, end) = self.ranges.range::<[u8], _>((Bound::Unbounded, Bound::Included(key))).next_back()?;
+        Some((start, end))
     }
 
     /// The surroundings of the key that are deleted, or not, like it.
     pub(super) fn span(&self, key: &[u8]) -> Span {
-        let key = Key::new(key);
-        let before = self.range_before(&key);
+        let before = self.range_before(key);
         if let Some((start, end)) = before
-            && key.bytes() < end
+            && key < end
         {
-            return Span { from: start.bytes().into(), until: Some(end.into()), is_deleted: true };
+            return Span { from: start.into(), until: Some(end.into()), is_deleted: true };
         }
-        let next = self.ranges.range((Bound::Excluded(&key), Bound::Unbounded)).next();
+        let next = self.ranges.range::<[u8], _>((Bound::Excluded(key), Bound::Unbounded)).next();
         Span {
             from: before.map_or(Box::default(), |(_, end)| end.into()),
-            until: next.map(|(start, _)| start.bytes().into()),
+            until: next.map(|(start, _)| start.clone()),
             is_deleted: false,
         }
     }
@@ -168,50 +123,35 @@ impl Memtable {
         bounds: KeyRange<'_>,
         reverse: bool,
         (rows_max, bytes_max): (usize, usize),
-    ) -> (Self, Option<Key>) {
+    ) -> (Self, Option<Box<[u8]>>) {
         let mut part = Self::default();
         let mut bytes = 0;
-        // Says whether there is room for another one.
-        let mut copy = |key: &Key, value: &Value| {
-            part.rows.insert(key.clone(), value.clone());
-            bytes += value.as_ref().map_or(0, |value| key.bytes.len() + value.len());
-            part.rows.len() < rows_max && bytes < bytes_max
+        // Says whether it was the last one for which there is room.
+        let copy = |&(key, value): &Row<'_>| {
+            part.rows.insert((key, value));
+            bytes += value.map_or(0, |value| key.len() + value.len());
+            part.rows.len() >= rows_max || bytes >= bytes_max
         };
-        let mut within = range(&self.rows, bounds);
-        let last = if reverse {
-            within.rfind(|(key, value)| !copy(key, value))
-        } else {
-            within.find(|(key, value)| !copy(key, value))
-        };
-        let edge = last.map(|(key, _)| key.clone());
+        let mut within = self.rows.range(bounds);
+        let last = if reverse { within.rfind(copy) } else { within.find(copy) };
         if !self.ranges.is_empty() {
             part.ranges = self.ranges_touching(bounds);
         }
-        (part, edge)
+        (part, last.map(|(key, _)| key.into()))
     }
 
-    fn ranges_touching(&self, (start, end): KeyRange<'_>) -> Rows {
+    fn ranges_touching(&self, (start, end): KeyRange<'_>) -> Ranges {
         let first = match start {
             Bound::Unbounded => None,
-            Bound::Included(start) | Bound::Excluded(start) => self.range_before(&Key::new(start)).map(|(key, _)| key),
+            Bound::Included(start) | Bound::Excluded(start) => self.range_before(start).map(|(key, _)| key),
         };
-        let from = first.map_or(start.map(Key::new), |first| Bound::Included(first.clone()));
-        let touching = self.ranges.range((from, Bound::Unbounded));
-        let is_within = |key: &Key| match end {
+        let touching = self.ranges.range::<[u8], _>((first.map_or(start, Bound::Included), Bound::Unbounded));
+        let is_within = |key: &[u8]| match end {
             Bound::Unbounded => true,
-            Bound::Included(end) | Bound::Excluded(end) => key.bytes() <= end,
+            Bound::Included(end) | Bound::Excluded(end) => key <= end,
         };
         touching.take_while(|(key, _)| is_within(key)).map(|(key, end)| (key.clone(), end.clone())).collect()
     }
-}
-
-/// The rows within the bounds, which must not exclude each other.
-pub(super) fn range<'a>(rows: &'a Rows, (start, end): KeyRange<'_>) -> Range<'a, Key, Value> {
-    rows.range((start.map(Key::new), end.map(Key::new)))
-}
-
-fn row_bytes(key: &[u8], value: &Value) -> usize {
-    key.len() + value.as_ref().map_or(0, |value| value.len()) + ROW_BYTES
 }
 
 #[cfg(test)]
@@ -220,17 +160,8 @@ mod tests {
 
     fn ranges(table: &Memtable) -> String {
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        let ranges = table
-            .ranges
-            .iter()
-            .map(|(start, end)| text(start.bytes()) + "-" + &text(end.as_deref().unwrap_or_default()));
+        let ranges = table.ranges.iter().map(|(start, end)| text(start) + "-" + &text(end));
         ranges.collect::<Vec<_>>().join(" ")
-    }
-
-    #[test]
-    fn keys_are_ordered_like_their_bytes() {
-        let keys: [&[u8]; 7] = [b"", b"\0", b"\0\0", b"a", b"abcdefgh", b"abcdefgh\0", b"abcdefgi"];
-        assert!(keys.map(Key::new).is_sorted());
     }
 
     #[test]
@@ -262,6 +193,6 @@ mod tests {
         table.delete_range(b"b", b"d", true);
         table.delete_range(b"b", b"e", true);
         table.forget(b"a");
-        assert_eq!(table.bytes(), 2 + ROW_BYTES);
+        assert_eq!(table.bytes(), "a1bc3".len() + "be".len() + RANGE_BYTES);
     }
 }

@@ -43,12 +43,6 @@ impl PrefixExtractor {
         is_within.then(|| KeyHash::of(prefix))
     }
 
-    /// How many prefixes there are among sorted keys.
-    pub(super) fn count<'a>(self, keys: impl Iterator<Item = &'a [u8]>) -> u64 {
-        let mut last = None;
-        keys.filter_map(self.prefix_of).filter(|prefix| last.replace(*prefix) != Some(*prefix)).count() as u64
-    }
-
     fn id(self) -> u64 {
         xxh3_64(self.name.as_bytes())
     }
@@ -100,7 +94,7 @@ impl PrefixFilter {
         out.extend(self.extractor_id.to_le_bytes());
         out.extend(self.count.to_le_bytes());
         out.push(self.has_wide_ranges.into());
-        out.extend(self.filter.to_bytes());
+        self.filter.write(out);
         let crc = crc32c::crc32c(&out[at + 4..]);
         out[at..at + 4].copy_from_slice(&crc.to_le_bytes());
     }
@@ -145,10 +139,5 @@ mod tests {
         for start in [Included("a"), Unbounded] {
             assert_eq!(of(start, Excluded("ab1")), None, "{start:?}");
         }
-    }
-
-    #[test]
-    fn neighbours_count_once() {
-        assert_eq!(TWO.count(["a", "ab", "ab1", "ab2", "ac1", "b"].map(str::as_bytes).into_iter()), 2);
     }
 }

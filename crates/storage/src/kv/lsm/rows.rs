@@ -1,0 +1,193 @@
+//! Rows in memory, in the order of their keys.
+//!
+//! ```text
+//! first two bytes of the key ─▶ bucket: pages ─▶ page: up to 64 slots ─▶ key and value, in the arena
+//! ```
+//! What a write costs is the places of memory that it has to wait for. Keys begin with their cell, of which there are
+//! thousands, so that a bucket has a page or two, and the writes of one step all go to the same.
+
+use std::cmp::Ordering;
+use std::collections::BTreeMap;
+use std::ops::Bound;
+
+use super::arena::{Arena, Place};
+use crate::kv::KeyRange;
+
+const PAGE_ROWS: usize = 64;
+/// Pages are about two thirds full.
+const ROW_BYTES: usize = size_of::<Slot>() * 3 / 2;
+
+/// A key and its value, `None` for a deletion.
+pub(super) type Row<'a> = (&'a [u8], Option<&'a [u8]>);
+
+#[derive(Default)]
+pub(super) struct Rows {
+    /// No bucket and no page is empty.
+    buckets: BTreeMap<u16, Vec<Vec<Slot>>>,
+    arena: Arena,
+    len: usize,
+}
+
+#[derive(Clone, Copy)]
+struct Slot {
+    head: u64,
+    key: Place,
+    value: Option<Place>,
+}
+
+/// A key with its first bytes as a number: many comparisons end there, without a look into the arena.
+#[derive(Clone, Copy)]
+struct Key<'a> {
+    head: u64,
+    bytes: &'a [u8],
+}
+
+impl<'a> Key<'a> {
+    fn new(bytes: &'a [u8]) -> Self {
+        let head = bytes.first_chunk().copied().unwrap_or_else(|| {
+            let mut head = [0; 8];
+            head[..bytes.len()].copy_from_slice(bytes);
+            head
+        });
+        Self { head: u64::from_be_bytes(head), bytes }
+    }
+
+    fn bucket(self) -> u16 {
+        (self.head >> 48) as u16
+    }
+
+    fn order_of(self, slot: &Slot, arena: &Arena) -> Ordering {
+        slot.head.cmp(&self.head).then_with(|| arena.get(slot.key).cmp(self.bytes))
+    }
+
+    /// Its page, and its place there or else the one that it would have.
+    fn search(self, pages: &[Vec<Slot>], arena: &Arena) -> (usize, Result<usize, usize>) {
+        let page = pages[1..].partition_point(|page| self.order_of(&page[0], arena).is_le());
+        (page, pages[page].binary_search_by(|slot| self.order_of(slot, arena)))
+    }
+
+    /// The page and the place at which rows are cut in two, just behind the key or just before it.
+    fn cut(self, pages: &[Vec<Slot>], arena: &Arena, is_behind: bool) -> (usize, usize) {
+        let (page, found) = self.search(pages, arena);
+        (page, found.map_or_else(|at| at, |at| at + usize::from(is_behind)))
+    }
+}
+
+impl Rows {
+    pub(super) fn len(&self) -> usize {
+        self.len
+    }
+
+    /// What they take in memory, about. Bytes that were removed or replaced stay.
+    pub(super) fn bytes(&self) -> usize {
+        self.arena.bytes() + self.len * ROW_BYTES
+    }
+
+    pub(super) fn get(&self, key: &[u8]) -> Option<Row<'_>> {
+        let key = Key::new(key);
+        let pages = self.buckets.get(&key.bucket())?;
+        let (page, found) = key.search(pages, &self.arena);
+        Some(self.row(&pages[page][found.ok()?]))
+    }
+
+    pub(super) fn insert(&mut self, (key, value): Row<'_>) {
+        let (key, arena) = (Key::new(key), &mut self.arena);
+        let pages = self.buckets.entry(key.bucket()).or_insert_with(|| vec![Vec::new()]);
+        let (page, found) = key.search(pages, arena);
+        let slots = &mut pages[page];
+        match found {
+            Ok(at) => slots[at].value = value.map(|value| arena.replace(slots[at].value, value)),
+            Err(at) => {
+                let stored = arena.push(key.bytes);
+                slots.insert(at, Slot { head: key.head, key: stored, value: value.map(|value| arena.push(value)) });
+                self.len += 1;
+            }
+        }
+        if slots.len() == PAGE_ROWS {
+            let upper = slots.split_off(PAGE_ROWS / 2);
+            pages.insert(page + 1, upper);
+        }
+    }
+
+    pub(super) fn remove(&mut self, key: &[u8]) {
+        let key = Key::new(key);
+        let Some(pages) = self.buckets.get_mut(&key.bucket()) else { return };
+        let (page, Ok(at)) = key.search(pages, &self.arena) else { return };
+        pages[page].remove(at);
+        self.len -= 1;
+        if pages[page].is_empty() {
+            pages.remove(page);
+        }
+        if pages.is_empty() {
+            self.buckets.remove(&key.bucket());
+        }
+    }
+
+    /// Those within the bounds, which must not exclude each other.
+    pub(super) fn range<'a>(&'a self, (start, end): KeyRange<'a>) -> impl DoubleEndedIterator<Item = Row<'a>> {
+        let key_of = |bound| match bound {
+            Bound::Included(key) | Bound::Excluded(key) => Some(Key::new(key)),
+            Bound::Unbounded => None,
+        };
+        let (first, last) = (key_of(start), key_of(end));
+        let buckets = self.buckets.range(first.map_or(0, Key::bucket)..=last.map_or(u16::MAX, Key::bucket));
+        let slots = buckets.flat_map(move |(_, pages)| {
+            let all = (pages.len() - 1, pages[pages.len() - 1].len());
+            let from = first.map_or((0, 0), |key| key.cut(pages, &self.arena, matches!(start, Bound::Excluded(_))));
+            let until = last.map_or(all, |key| key.cut(pages, &self.arena, matches!(end, Bound::Included(_))));
+            (from.0..=until.0).flat_map(move |page| {
+                let slots = if page == until.0 { &pages[page][..until.1] } else { &pages[page][..] };
+                if page == from.0 { &slots[from.1..] } else { slots }
+            })
+        });
+        slots.map(|slot| self.row(slot))
+    }
+
+    fn row(&self, slot: &Slot) -> Row<'_> {
+        (self.arena.get(slot.key), slot.value.map(|value| self.arena.get(value)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::ops::Bound::{Excluded, Included, Unbounded};
+
+    use base::{Entropy, SeededEntropy};
+
+    use super::*;
+
+    #[test]
+    fn they_behave_like_a_map_while_pages_come_and_go() {
+        let entropy = SeededEntropy::new(1);
+        let below = |end: usize| usize::try_from(entropy.next_u64() % end as u64).unwrap();
+        // Short keys that differ only by zeros at their ends, and long ones that have the same head.
+        let key = || {
+            let head: &[u8] = [&b""[..], b"\0", b"\xff\xff", b"same head"][below(4)];
+            head.iter().copied().chain((0..below(6)).map(|_| [0, 1, 255][below(3)])).collect::<Vec<u8>>()
+        };
+        let (mut rows, mut model) = (Rows::default(), BTreeMap::<Vec<u8>, Option<Vec<u8>>>::new());
+        let mut pages_max = 0;
+        for step in 0..12_000 {
+            let (one, other) = (key(), key());
+            if step / 3000 % 2 == 0 {
+                let value = below(9).checked_sub(1).map(|len| vec![step as u8; len]);
+                rows.insert((&one, value.as_deref()));
+                model.insert(one.clone(), value);
+            } else {
+                let gone = model.range(one.clone()..).next().map_or(other.clone(), |(key, _)| key.clone());
+                rows.remove(&gone);
+                model.remove(&gone);
+            }
+            pages_max = rows.buckets.values().map(Vec::len).fold(pages_max, usize::max);
+            assert_eq!(rows.len(), model.len());
+            assert_eq!(rows.get(&other).map(|(_, value)| value), model.get(&other).map(Option::as_deref));
+            if one < other && step % 8 == 0 {
+                let [start, end] = [&one, &other].map(|key| [Included(&key[..]), Excluded(key), Unbounded][below(3)]);
+                let expected = model.range::<[u8], _>((start, end)).map(|(key, value)| (&key[..], value.as_deref()));
+                assert!(rows.range((start, end)).eq(expected.clone()));
+                assert!(rows.range((start, end)).rev().eq(expected.rev()));
+            }
+        }
+        assert!(pages_max > 4 && rows.buckets.is_empty(), "{pages_max} pages at most, {} rows left", rows.len());
+    }
+}
