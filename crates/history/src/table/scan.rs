@@ -7,7 +7,9 @@ use storage::{Kv, KvError, Pairs, Scan};
 /// Cells looked at in one slice; most have nothing. No read goes further: what was deleted and not yet compacted away
 /// costs as much to pass over as what is there.
 const CELLS_PER_SLICE: u16 = 128;
-/// After so many of them in a row, the store is asked where the next row of any table is.
+/// Of those, so many are read. On a full node each costs a block of every file, and requests wait for the slice.
+const READS_PER_SLICE: usize = 32;
+/// After so many without rows, one behind the other, the store is asked where the next row of any table is.
 const EMPTY_CELLS_MAX: usize = 8;
 /// Rows returned by one slice.
 pub(crate) const ROWS_PER_SLICE: usize = 256;
@@ -54,8 +56,8 @@ impl CellScan {
         mut range: impl FnMut(Cell) -> Result<Option<(Vec<u8>, Vec<u8>)>, E>,
     ) -> Result<Pairs, E> {
         let slice_end = self.end_cell.min(self.next_cell.saturating_add(CELLS_PER_SLICE));
-        let mut rows = Pairs::new();
-        while self.next_cell < slice_end {
+        let (mut rows, mut reads) = (Pairs::new(), 0);
+        while self.next_cell < slice_end && reads < READS_PER_SLICE {
             if self.empty == EMPTY_CELLS_MAX {
                 self.next_cell = next_used(kv, self.next_cell, slice_end)?;
                 if self.next_cell < slice_end {
@@ -72,6 +74,7 @@ impl CellScan {
             };
             let start = Bytes::from(start).max(resumed);
             let page = kv.scan(&Scan::range(start, end, limit))?;
+            reads += 1;
             self.empty = if page.is_empty() { self.empty + 1 } else { 0 };
             let last = page.last().filter(|_| page.len() == limit).map(|(key, _)| behind(key));
             rows.extend(page);
@@ -160,6 +163,16 @@ mod tests {
         assert_eq!(slices, 1000_u16.div_ceil(CELLS_PER_SLICE));
         assert_eq!(kv.widest.into_inner(), CELLS_PER_SLICE);
         assert_eq!(kv.reads.into_inner(), EMPTY_CELLS_MAX + usize::from(slices));
+    }
+
+    #[test]
+    fn a_slice_ends_early_where_every_cell_has_to_be_read() {
+        let kv = CountedReads { kv: MemoryKv::new(), reads: AtomicUsize::new(0), widest: AtomicU16::new(0) };
+        let mut batch = Batch::default();
+        (0..1000_u16).for_each(|cell| batch.put(cell.to_be_bytes().to_vec(), Bytes::new()));
+        kv.write(batch).unwrap();
+        let rows = CellScan::new(CellRange { start: 0, end: 1000 }).slice(&kv, range).unwrap();
+        assert_eq!([rows.len(), kv.reads.into_inner()], [READS_PER_SLICE; 2]);
     }
 
     #[test]
