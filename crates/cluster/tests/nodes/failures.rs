@@ -32,7 +32,7 @@ async fn what_a_dead_leader_did_not_answer_is_asked_of_the_next_where_that_is_ex
             until("the requests to arrive", || cluster.at(dead).history.calls.load(Ordering::SeqCst) >= calls + 3)
                 .await;
         },
-        poll_once(router.history(request("", Request::Start(named)), deadline())),
+        poll_once(router.history(request("", Request::Start(Box::new(named))), deadline())),
         poll_once(router.history(request("", Request::CompleteActivity(Default::default())), deadline())),
         poll_once(router.history(request("refuses", Request::CompleteActivity(Default::default())), deadline())),
     );

@@ -26,7 +26,7 @@ use consensus::{Group, Role};
 use storage::{MemoryDisk, MemoryKv, StoreId, WalConfig};
 use temporalio_protos::temporal::api::common::v1::WorkflowExecution;
 use temporalio_protos::temporal::api::workflowservice::v1::{
-    DescribeWorkflowExecutionRequest, GetWorkflowExecutionHistoryRequest, StartWorkflowExecutionRequest,
+    DescribeWorkflowExecutionRequest, GetWorkflowExecutionHistoryRequest,
 };
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::runtime::{Handle, Runtime};
@@ -520,7 +520,7 @@ pub(crate) fn start(shard: ShardId, namespace: &str) -> Box<HistoryRequest> {
     Box::new(HistoryRequest {
         namespace: namespace.to_owned(),
         cell: cell_of(shard),
-        request: Some(HistoryKind::Start(StartWorkflowExecutionRequest::default())),
+        request: Some(HistoryKind::Start(Box::default())),
         ..HistoryRequest::default()
     })
 }

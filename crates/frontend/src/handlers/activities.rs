@@ -95,7 +95,10 @@ impl Target {
         let failure = Some(validate::server_failure(message));
         let request = RespondActivityTaskFailedRequest { failure, identity, ..Default::default() };
         self.send(call, |address| {
-            Request::FailActivity(RespondActivityTaskFailed { address: Some(address), request: Some(request) })
+            Request::FailActivity(Box::new(RespondActivityTaskFailed {
+                address: Some(address),
+                request: Some(request),
+            }))
         })
         .await?;
         Ok(())
@@ -194,7 +197,10 @@ async fn fail_at(call: &Call, target: Target, mut request: RespondActivityTaskFa
     failures.extend(validate::cap_failure(&mut request.failure, call.limits()));
     let body = target
         .send(call, |address| {
-            Request::FailActivity(RespondActivityTaskFailed { address: Some(address), request: Some(request) })
+            Request::FailActivity(Box::new(RespondActivityTaskFailed {
+                address: Some(address),
+                request: Some(request),
+            }))
         })
         .await?;
     if failures.is_empty() {

@@ -45,7 +45,7 @@ pub(super) async fn create(
     validate::scheduled_workflow(request.schedule.as_mut(), limits)?;
     validate::search_attributes(request.search_attributes.as_ref(), limits)?;
     let id = request.schedule_id.clone();
-    call.history(&namespace, &id, Request::CreateSchedule(request)).await
+    call.history(&namespace, &id, Request::CreateSchedule(Box::new(request))).await
 }
 
 pub(super) async fn describe(
@@ -71,7 +71,7 @@ pub(super) async fn update(
         return Err(invalid("Only StartWorkflow action is supported for schedules"));
     }
     let id = request.schedule_id.clone();
-    call.history(&namespace, &id, Request::UpdateSchedule(request)).await
+    call.history(&namespace, &id, Request::UpdateSchedule(Box::new(request))).await
 }
 
 pub(super) async fn patch(

@@ -59,5 +59,5 @@ pub(super) async fn execute_multi_operation(
     validate::update_with_start(&mut start, &mut update, &namespace.name, &call.state.config, entropy)?;
     let workflow_id = start.workflow_id.clone();
     let request = UpdateWithStart { start: Some(start), update: Some(update) };
-    call.history_while_welcome(&namespace, &workflow_id, Request::UpdateWithStart(request)).await
+    call.history_while_welcome(&namespace, &workflow_id, Request::UpdateWithStart(Box::new(request))).await
 }

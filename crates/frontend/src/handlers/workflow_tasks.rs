@@ -71,7 +71,7 @@ pub(super) async fn complete(
     }
     let workflow_id = task.token.workflow_id.clone();
     let request = RespondWorkflowTaskCompleted { token: Some(task.token), request: Some(request) };
-    call.history(&task.namespace, &workflow_id, history_request::Request::CompleteWorkflowTask(request)).await
+    call.history(&task.namespace, &workflow_id, history_request::Request::CompleteWorkflowTask(Box::new(request))).await
 }
 
 pub(super) async fn fail(
@@ -83,5 +83,5 @@ pub(super) async fn fail(
     validate::cap_failure(&mut request.failure, call.limits());
     let workflow_id = task.token.workflow_id.clone();
     let request = RespondWorkflowTaskFailed { token: Some(task.token), request: Some(request) };
-    call.history(&task.namespace, &workflow_id, history_request::Request::FailWorkflowTask(request)).await
+    call.history(&task.namespace, &workflow_id, history_request::Request::FailWorkflowTask(Box::new(request))).await
 }

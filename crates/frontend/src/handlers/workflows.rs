@@ -31,7 +31,7 @@ pub(super) async fn start(
 ) -> Result<Bytes, Error> {
     validate::start(&mut request, &call.state.config, call.state.entropy.as_ref())?;
     let workflow_id = request.workflow_id.clone();
-    call.history(&namespace, &workflow_id, Request::Start(request)).await
+    call.history(&namespace, &workflow_id, Request::Start(Box::new(request))).await
 }
 
 pub(super) async fn signal_with_start(
@@ -41,7 +41,7 @@ pub(super) async fn signal_with_start(
 ) -> Result<Bytes, Error> {
     validate::signal_with_start(&mut request, call.limits(), call.state.entropy.as_ref())?;
     let workflow_id = request.workflow_id.clone();
-    call.history(&namespace, &workflow_id, Request::SignalWithStart(request)).await
+    call.history(&namespace, &workflow_id, Request::SignalWithStart(Box::new(request))).await
 }
 
 pub(super) async fn signal(

@@ -91,7 +91,7 @@ impl Client {
         &self,
         request: wf::StartWorkflowExecutionRequest,
     ) -> Result<wf::StartWorkflowExecutionResponse, Error> {
-        self.call(&request.workflow_id.clone(), Request::Start(request)).await
+        self.call(&request.workflow_id.clone(), Request::Start(Box::new(request))).await
     }
 
     pub(crate) async fn start(&self, workflow_id: &str) -> String {
@@ -207,7 +207,7 @@ impl Client {
         let token = WorkflowTaskToken::decode(&task.task_token[..]).unwrap();
         let workflow_id = token.workflow_id.clone();
         let request = RespondWorkflowTaskFailed { token: Some(token), request: Some(Default::default()) };
-        self.raw(&workflow_id, Request::FailWorkflowTask(request)).await.map(drop)
+        self.raw(&workflow_id, Request::FailWorkflowTask(Box::new(request))).await.map(drop)
     }
 
     pub(crate) async fn complete_with(
@@ -218,7 +218,7 @@ impl Client {
         let token = WorkflowTaskToken::decode(&task.task_token[..]).unwrap();
         let workflow_id = token.workflow_id.clone();
         let request = RespondWorkflowTaskCompleted { token: Some(token), request: Some(request) };
-        self.call(&workflow_id, Request::CompleteWorkflowTask(request)).await
+        self.call(&workflow_id, Request::CompleteWorkflowTask(Box::new(request))).await
     }
 
     /// `normal` is empty unless the queue is a sticky one.

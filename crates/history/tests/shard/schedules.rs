@@ -41,7 +41,7 @@ async fn create(client: &Client, id: &str, overlap: Overlap) {
         }),
         ..wf::CreateScheduleRequest::default()
     };
-    client.raw(id, Request::CreateSchedule(request)).await.unwrap();
+    client.raw(id, Request::CreateSchedule(Box::new(request))).await.unwrap();
 }
 
 async fn describe(client: &Client, id: &str) -> Result<wf::DescribeScheduleResponse, Error> {

@@ -81,7 +81,7 @@ fn signal_with_start_starts_once_and_signals_each_time() {
                 ..Default::default()
             };
             let response: wf::SignalWithStartWorkflowExecutionResponse =
-                client.call("w", Request::SignalWithStart(request)).await.unwrap();
+                client.call("w", Request::SignalWithStart(Box::new(request))).await.unwrap();
             assert_eq!(response.started, number == 0);
             run_ids.push(response.run_id);
         }

@@ -221,7 +221,7 @@ fn update_with_start_is_both_or_neither() {
             let mut start = client.start_request("w");
             start.workflow_id_conflict_policy = policy.into();
             let update = Some(request(id, Stage::Accepted));
-            Request::UpdateWithStart(UpdateWithStart { start: Some(start), update })
+            Request::UpdateWithStart(Box::new(UpdateWithStart { start: Some(start), update }))
         };
         let worker = async {
             let task = client.poll_workflow(QUEUE).await;
