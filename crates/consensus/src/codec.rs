@@ -89,12 +89,16 @@ pub(crate) struct Decided {
 }
 
 pub(crate) fn decode_proposal(command: &Command) -> Result<Decided, DecodeError> {
+    /// On its way into the store a batch gets the record of what is applied, and a note of the index.
+    const ADDED_OPS: usize = 2;
     let entry = proto::Entry::decode(command.bytes.clone())?;
     let proposal = entry.proposal.ok_or(DecodeError::Missing("proposal"))?;
+    let mut ops = Vec::with_capacity(proposal.ops.len() + ADDED_OPS);
+    ops.extend(proposal.ops.into_iter().map(proto::Op::into_op));
     Ok(Decided {
         seq: proposal.seq,
         shard_epoch: proposal.shard_epoch,
-        batch: Batch { ops: proposal.ops.into_iter().map(proto::Op::into_op).collect() },
+        batch: Batch { ops },
         next_epoch: proposal.next_epoch,
     })
 }
