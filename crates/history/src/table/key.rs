@@ -108,12 +108,21 @@ pub(crate) fn run_prefix(table: Table, run: &RunKey) -> Vec<u8> {
     key
 }
 
-/// For the store: rows that are read and deleted together. They are the state or the history of one run, or all that a
-/// schedule or a batch job has.
-pub const PREFIXES: PrefixExtractor = PrefixExtractor { name: "executions-1", prefix_of };
+/// For the store: rows that are read together. They are the state or the history of one run, all that a schedule or a
+/// batch job has, or what is to be done in one cell. A new leader looks for that in every cell, and old files have next to none.
+pub const PREFIXES: PrefixExtractor = PrefixExtractor { name: "executions-2", prefix_of };
 
 fn prefix_of(key: &[u8]) -> Option<&[u8]> {
-    const IDS: [(Table, usize); 4] = [(Table::State, 3), (Table::History, 3), (Table::Schedule, 2), (Table::Batch, 2)];
+    /// How many ids belong to the prefix.
+    const IDS: [(Table, usize); 7] = [
+        (Table::State, 3),
+        (Table::History, 3),
+        (Table::Schedule, 2),
+        (Table::Batch, 2),
+        (Table::Timer, 0),
+        (Table::Pending, 0),
+        (Table::Expired, 0),
+    ];
     let (mut rest, ids) = IDS.into_iter().find_map(|(table, ids)| Some((split(key, table)?.1, ids)))?;
     for _ in 0..ids {
         take_raw_id(&mut rest)?;

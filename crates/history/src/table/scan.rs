@@ -7,10 +7,12 @@ use storage::{Kv, KvError, Pairs, Scan};
 /// Cells looked at in one slice; most have nothing. No read goes further: what was deleted and not yet compacted away
 /// costs as much to pass over as what is there.
 const CELLS_PER_SLICE: u16 = 128;
-/// Of those, so many are read. On a full node each costs a block of every file, and requests wait for the slice.
+/// Of those, so many are read. On a full node each may cost a block of every file, and requests wait for the slice.
 const READS_PER_SLICE: usize = 32;
+/// The same where nobody waits for what is found.
+const READS_PER_SLICE_UNHURRIED: usize = 4;
 /// After so many without rows, one behind the other, the store is asked where the next row of any table is.
-const EMPTY_CELLS_MAX: usize = 8;
+const EMPTY_CELLS_USUAL: usize = 8;
 /// Rows returned by one slice.
 pub(crate) const ROWS_PER_SLICE: usize = 256;
 
@@ -19,13 +21,21 @@ pub(crate) struct CellScan {
     end_cell: u16,
     /// Where to go on in `next_cell`.
     start: Option<Bytes>,
-    /// Cells without rows just before `next_cell`, up to [`EMPTY_CELLS_MAX`].
+    /// Cells without rows just before `next_cell`, up to `empty_max`.
     empty: usize,
+    /// Doubles whenever the store was asked in vain: that reads every file, and a full one has rows in every cell.
+    empty_max: usize,
+    reads_max: usize,
 }
 
 impl CellScan {
     pub(crate) fn new(cells: CellRange) -> Self {
-        Self { next_cell: cells.start, end_cell: cells.end, start: None, empty: 0 }
+        let CellRange { start: next_cell, end: end_cell } = cells;
+        Self { next_cell, end_cell, start: None, empty: 0, empty_max: EMPTY_CELLS_USUAL, reads_max: READS_PER_SLICE }
+    }
+
+    pub(crate) fn unhurried(cells: CellRange) -> Self {
+        Self { reads_max: READS_PER_SLICE_UNHURRIED, ..Self::new(cells) }
     }
 
     pub(crate) fn is_done(&self) -> bool {
@@ -57,12 +67,12 @@ impl CellScan {
     ) -> Result<Pairs, E> {
         let slice_end = self.end_cell.min(self.next_cell.saturating_add(CELLS_PER_SLICE));
         let (mut rows, mut reads) = (Pairs::new(), 0);
-        while self.next_cell < slice_end && reads < READS_PER_SLICE {
-            if self.empty == EMPTY_CELLS_MAX {
-                self.next_cell = next_used(kv, self.next_cell, slice_end)?;
-                if self.next_cell < slice_end {
-                    self.empty = 0;
-                }
+        while self.next_cell < slice_end && reads < self.reads_max {
+            if self.empty == self.empty_max {
+                let used = next_used(kv, self.next_cell, slice_end)?;
+                self.empty_max = if used == self.next_cell { 2 * self.empty_max } else { EMPTY_CELLS_USUAL };
+                self.empty = if used < slice_end { 0 } else { self.empty_max };
+                self.next_cell = used;
                 continue;
             }
             let cell = Cell::new(self.next_cell).expect("a range of cells ends with the last one");
@@ -162,17 +172,23 @@ mod tests {
         }
         assert_eq!(slices, 1000_u16.div_ceil(CELLS_PER_SLICE));
         assert_eq!(kv.widest.into_inner(), CELLS_PER_SLICE);
-        assert_eq!(kv.reads.into_inner(), EMPTY_CELLS_MAX + usize::from(slices));
+        assert_eq!(kv.reads.into_inner(), EMPTY_CELLS_USUAL + usize::from(slices));
     }
 
     #[test]
-    fn a_slice_ends_early_where_every_cell_has_to_be_read() {
+    fn where_every_cell_is_used_slices_are_short_and_hardly_any_read_tries_to_pass_some_over() {
         let kv = CountedReads { kv: MemoryKv::new(), reads: AtomicUsize::new(0), widest: AtomicU16::new(0) };
         let mut batch = Batch::default();
         (0..1000_u16).for_each(|cell| batch.put(cell.to_be_bytes().to_vec(), Bytes::new()));
         kv.write(batch).unwrap();
-        let rows = CellScan::new(CellRange { start: 0, end: 1000 }).slice(&kv, range).unwrap();
-        assert_eq!([rows.len(), kv.reads.into_inner()], [READS_PER_SLICE; 2]);
+        let other_table = |cell: Cell| ([&cell.to_be_bytes()[..], &[1]].concat(), range(cell).1);
+        let mut scan = CellScan::new(CellRange { start: 0, end: 1000 });
+        let mut slices = 0;
+        while !scan.is_done() {
+            assert_eq!(scan.slice(&kv, other_table).unwrap(), Pairs::new());
+            slices += 1;
+        }
+        assert_eq!((slices, kv.reads.into_inner()), (1000_usize.div_ceil(READS_PER_SLICE), 1000 + 6));
     }
 
     #[test]

@@ -64,13 +64,16 @@ proptest! {
         let prefix_of = key::PREFIXES.prefix_of;
         let small = |table| (small::prefix(table, &run.workflow), small::key(table, &run.workflow, 1).to_vec());
         let (state, events) = (state::Keys::of(&run).of_row(&row).to_vec(), event::key(&run, event_id));
-        let tables = [(state::prefix(&run), state), (event::prefix(&run), events)];
-        for (prefix, key) in tables.into_iter().chain([key::Table::Schedule, key::Table::Batch].map(small)) {
+        let of_cell = |key: Vec<u8>| (key[..key::HEADER_BYTES].to_vec(), key);
+        let timer = timer::key(timer::Lane::Timer.at(base::Timestamp::ZERO), &run);
+        let chores = [timer, pending::key(&run), super::expired::key(&run).to_vec()].map(of_cell);
+        let tables = [(state::prefix(&run), state), (event::prefix(&run), events)].into_iter().chain(chores);
+        for (prefix, key) in tables.chain([key::Table::Schedule, key::Table::Batch].map(small)) {
             prop_assert_eq!(prefix_of(&key), Some(&prefix[..]));
             prop_assert_eq!(prefix_of(&prefix), Some(&prefix[..]));
             prop_assert_eq!(prefix_of(&prefix[..prefix.len() - 1]), None);
         }
-        prop_assert!(prefix_of(&pending::key(&run)).is_none());
+        prop_assert!(prefix_of(&current::key(&run.workflow)).is_none());
     }
 
     #[test]

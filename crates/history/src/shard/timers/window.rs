@@ -127,7 +127,11 @@ impl Window {
     }
 
     fn start_pass(&mut self, target: Timestamp) {
-        self.pass = Some(Pass { scan: CellScan::new(self.cells), target });
+        let scan = match self.lane {
+            Lane::Timer => CellScan::new(self.cells),
+            Lane::Retention => CellScan::unhurried(self.cells),
+        };
+        self.pass = Some(Pass { scan, target });
         let near: Vec<_> = self.unapplied.iter().filter(|(_, at, _)| *at <= target).cloned().collect();
         for (_, at, run) in near {
             self.insert(at, run);
