@@ -1,8 +1,9 @@
-"""What each kind of load costs, beside what it costs the floor (`crates/floor`) on the same machine, in runs that take turns.
+"""What each kind of load costs beside another program on the same machine, in runs that take turns.
 
-    FLOOR=PROGRAM python3 e2e/python/goals.py BINARY [PAIRS [PART OF A ROW'S NAME]]
+    python3 e2e/python/goals.py BINARY PAIRS OTHER [PART OF A ROW'S NAME]
 
-Each run has new servers on this disk; load and worker share the machine with them. `cargo xtask bench limits` builds both programs.
+OTHER is the floor (`crates/floor`) if it is called so, or else another version of the server. Each run has new servers on this disk; load and
+worker share the machine with them. `cargo xtask bench limits` and `cargo xtask bench origin` build the programs.
 """
 
 import contextlib
@@ -28,18 +29,18 @@ ROWS = {
     "3 nodes, 400 in flight": (3, ["-c", "400"]),
     "3 nodes, one at a time": (3, ["-c", "1"]),
 }
-# The floor has none.
+# Not compared: the floor has none.
 TIMERS = "timers, 4,000 in flight"
 
 
-def on_floor(binary: str, nodes: int, load: list[str]) -> dict:
+def on_floor(binary: str, nodes: int, load: list[str], server: str) -> dict:
     """The last one leads, and takes all calls."""
     with tempfile.TemporaryDirectory(prefix="perpetuo-floor-") as folder, contextlib.ExitStack() as stack:
         addresses, pids = [], []
         for number in range(1, nodes + 1):
             port = free_port()
             role = addresses if number == nodes else ["--follow"]
-            process = stack.enter_context(subprocess.Popen([os.environ["FLOOR"], f"127.0.0.1:{port}", f"{folder}/{number}", *role]))
+            process = stack.enter_context(subprocess.Popen([server, f"127.0.0.1:{port}", f"{folder}/{number}", *role]))
             stack.callback(process.kill)
             wait_for_port(port, process)
             addresses.append(f"127.0.0.1:{port}")
@@ -48,16 +49,17 @@ def on_floor(binary: str, nodes: int, load: list[str]) -> dict:
 
 
 def main() -> None:
-    if len(sys.argv) < 2 or "FLOOR" not in os.environ:
+    if len(sys.argv) < 4:
         sys.exit(__doc__)
-    binary = sys.argv[1]
-    pairs = int(sys.argv[2]) if len(sys.argv) > 2 else 5
-    wanted = sys.argv[3] if len(sys.argv) > 3 else ""
+    binary, pairs, other = sys.argv[1], int(sys.argv[2]), sys.argv[3]
+    wanted = sys.argv[4] if len(sys.argv) > 4 else ""
+    is_floor = os.path.basename(other) == "floor"
     for name, (nodes, load) in ROWS.items():
         if wanted in name:
-            runs = take_turns(pairs, *(partial(on, binary, nodes, [*EACH, *load]) for on in (on_new_nodes, on_floor)))
-            tell(runs, name, "floor", FIGURES | {"load CPU, ms each": lambda report: report["bench_cpu_ms_each"]})
-    if wanted in TIMERS:
+            ours, theirs = (partial(on, binary, nodes, [*EACH, *load]) for on in (on_new_nodes, on_floor if is_floor else on_new_nodes))
+            runs = take_turns(pairs, ours, partial(theirs, server=other))
+            tell(runs, name, os.path.basename(other), FIGURES | {"load CPU, ms each": lambda report: report["bench_cpu_ms_each"]})
+    if is_floor and wanted in TIMERS:
         reports = [on_new_node(binary, [*EACH, "-c", "4000", "--scenario", "timers"]) for _ in range(pairs)]
         dated, seen = (median(report[f"timer_{how}_late_ms"]["p99"] for report in reports) for how in ("fired", "seen"))
         print(f"{TIMERS}  late, p99: dated {dated:.1f} ms, seen by the worker {seen:.1f} ms")

@@ -65,9 +65,9 @@ def on_new_node(binary: str, *loads: list[str], server: str | None = None, optio
         return [bench(binary, node, load) for load in loads][-1]
 
 
-def on_new_nodes(binary: str, nodes: int, load: list[str]) -> dict:
+def on_new_nodes(binary: str, nodes: int, load: list[str], server: str | None = None) -> dict:
     if nodes == 1:
-        return on_new_node(binary, load)
-    with Cluster(binary, nodes) as cluster:
+        return on_new_node(binary, load, server=server)
+    with Cluster(server or binary, nodes) as cluster:
         time.sleep(SETTLING_SECONDS)
         return bench(binary, cluster, load)

@@ -1,5 +1,6 @@
 //! The comparisons of `docs/benchmarks.md`, one after the other, with the program that is shipped.
 
+use std::ffi::OsString;
 use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
@@ -7,12 +8,17 @@ use std::process::Command;
 use anyhow::{Context as _, Result};
 use clap::ValueEnum;
 
-use crate::shell;
+use crate::{shell, version};
+
+/// The last commit of the days in which the goals were set.
+const ORIGIN: &str = "0610049";
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub(crate) enum Part {
     /// Beside Restate, and beside the official server if `temporal` is on the path.
     Peers,
+    /// Beside the version for which the goals were set, which tells what they mean on this machine.
+    Origin,
     /// Beside the floor, which does the least that gets the same load done.
     Limits,
     /// All on one workflow, one task queue or one shard; and one long history.
@@ -34,28 +40,29 @@ pub(crate) fn bench(parts: &[Part], pairs: u32, binary: Option<PathBuf>) -> Resu
     let begun = shell::Stopwatch::start();
     for part in if parts.is_empty() { Part::value_variants() } else { parts } {
         shell::say(&format!("\n== {part:?}, after {begun}"));
-        let (script, argument) = match part {
+        let (script, argument): (_, Option<OsString>) = match part {
             Part::Peers => {
                 shell::need("npm", "--version", &["npm"])?;
                 ("peers.py", None)
             }
+            Part::Origin => ("goals.py", Some(version::of_commit(ORIGIN, false)?.into())),
             Part::Limits => {
                 // With the server's package, so that the libraries are those that were built for it.
                 shell::cargo(&["build", "--profile=shipped", "--package=server", "--package=floor", "--bin=floor"])?;
-                ("goals.py", None)
+                ("goals.py", Some(shell::target().join("shipped/floor").into()))
             }
             Part::Hot => ("hot_spots.py", None),
             Part::Closed => {
                 shell::need("faketime", "--version", &["faketime"])?;
                 shell::say(&format!("its chart will be in {}", charts.display()));
-                ("aging.py", Some("closed"))
+                ("aging.py", Some("closed".into()))
             }
-            Part::Backlog => ("aging.py", Some("backlog")),
-            Part::Open => ("aging.py", Some("open")),
+            Part::Backlog => ("aging.py", Some("backlog".into())),
+            Part::Open => ("aging.py", Some("open".into())),
         };
         let mut python = Command::new("python3");
         python.arg(shell::root().join("e2e/python").join(script)).arg(&binary).arg(pairs.to_string()).args(argument);
-        shell::run(python.current_dir(&charts).env("FLOOR", shell::target().join("shipped/floor")))?;
+        shell::run(python.current_dir(&charts))?;
     }
     Ok(())
 }

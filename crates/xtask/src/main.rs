@@ -15,6 +15,7 @@ mod pgo;
 mod shell;
 mod tidy;
 mod verify;
+mod version;
 
 use clap::{Parser, Subcommand};
 

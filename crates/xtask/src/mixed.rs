@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::shell;
+use crate::{shell, version};
 
 const NODES: usize = 3;
 /// Seconds of load before the first upgrade and after the last one.
@@ -19,8 +19,8 @@ const MARGIN: Duration = Duration::from_secs(3);
 
 pub(crate) fn mixed(is_debug: bool) -> Result<()> {
     let commit = fs::read_to_string(shell::root().join("proto/previous")).context("proto/previous")?;
-    let old = binary_of(commit.trim(), is_debug)?;
-    let new = copy(&build(&shell::root(), is_debug)?, "this")?;
+    let old = version::of_commit(commit.trim(), is_debug)?;
+    let new = version::of_this_tree(is_debug)?;
     let directory = shell::target().join("mixed").join("data");
     let _ = fs::remove_dir_all(&directory);
     fs::create_dir_all(&directory)?;
@@ -147,38 +147,4 @@ impl Cluster {
         bench.args(["bench", "--json", "--concurrency", "20", "--duration", "60s", "--address", &addresses.join(",")]);
         Ok(Running(bench.stdin(Stdio::null()).stdout(report).spawn()?))
     }
-}
-
-/// Builds the commit in a worktree of its own. Its dependencies are shared.
-fn binary_of(commit: &str, is_debug: bool) -> Result<PathBuf> {
-    let source = shell::target().join("mixed").join("source");
-    let _ =
-        Command::new("git").args(["worktree", "remove", "--force"]).arg(&source).current_dir(shell::root()).output();
-    shell::run(
-        Command::new("git")
-            .args(["worktree", "add", "--quiet", "--force", "--detach"])
-            .arg(&source)
-            .arg(commit)
-            .current_dir(shell::root()),
-    )?;
-    let built = build(&source, is_debug).and_then(|binary| copy(&binary, "previous"));
-    shell::run(Command::new("git").args(["worktree", "remove", "--force"]).arg(&source).current_dir(shell::root()))?;
-    built
-}
-
-fn build(source: &Path, is_debug: bool) -> Result<PathBuf> {
-    let mut cargo = shell::cargo_command();
-    cargo.args(["build", "--package", "server"]).current_dir(source);
-    if !is_debug {
-        cargo.arg("--release");
-    }
-    shell::run(&mut cargo)?;
-    Ok(shell::target().join(if is_debug { "debug" } else { "release" }).join("perpetuo"))
-}
-
-/// The next build replaces the original.
-fn copy(binary: &Path, name: &str) -> Result<PathBuf> {
-    let copy = shell::target().join("mixed").join(format!("perpetuo-{name}"));
-    fs::copy(binary, &copy).with_context(|| format!("cannot copy {}", binary.display()))?;
-    Ok(copy)
 }
