@@ -34,6 +34,8 @@ pub(crate) enum Part {
 pub(crate) fn bench(parts: &[Part], pairs: u32, binary: Option<PathBuf>) -> Result<()> {
     let binary = binary.map_or_else(shell::release_binary, Ok)?;
     let binary = fs::canonicalize(&binary).with_context(|| format!("there is no {}", binary.display()))?;
+    // The origin is built into the same directory, where it would take the place of a `release` build.
+    let binary = version::copy(&binary, "measured")?;
     let charts = shell::target().join("bench");
     fs::create_dir_all(&charts)?;
     shell::need("python3", "--version", &["python3"])?;

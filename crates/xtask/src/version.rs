@@ -40,7 +40,7 @@ fn build(source: &Path, is_debug: bool) -> Result<PathBuf> {
 }
 
 /// The next build replaces the original.
-fn copy(binary: &Path, name: &str) -> Result<PathBuf> {
+pub(crate) fn copy(binary: &Path, name: &str) -> Result<PathBuf> {
     let folder = shell::target().join("versions");
     fs::create_dir_all(&folder)?;
     let copy = folder.join(format!("perpetuo-{name}"));
