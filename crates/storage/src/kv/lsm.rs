@@ -51,6 +51,7 @@ pub struct LsmConfig {
 
 impl Default for LsmConfig {
     fn default() -> Self {
+        // More than 128 MiB of log make: just before each checkpoint there would be a flush, and then one of next to nothing.
         Self { memtable_bytes: 160 << 20, cache_bytes: 32 << 20, has_thread: true, prefixes: PrefixExtractor::NONE }
     }
 }
@@ -243,7 +244,7 @@ impl KvSnapshot for LsmSnapshot {
 
 impl State {
     fn seal(&mut self) {
-        // Also an empty one keeps the bytes of what it had.
+        // An empty one goes, too: its arena has the bytes of all that was deleted.
         let table = std::mem::take(&mut self.active);
         if table.is_empty() {
             return;
@@ -549,4 +550,43 @@ fn failed(error: &io::Error) -> KvError {
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::MemoryDisk;
+
+    fn open(memtable_bytes: usize) -> LsmKv {
+        let config = LsmConfig { memtable_bytes, has_thread: false, ..LsmConfig::default() };
+        LsmKv::open(Arc::new(MemoryDisk::new()), config).unwrap()
+    }
+
+    #[test]
+    fn rows_that_come_and_go_fill_neither_memory_nor_files() {
+        const MEMTABLE_BYTES: usize = 10_000;
+        let kv = open(MEMTABLE_BYTES);
+        for _ in 0..100 {
+            let mut batch = Batch::default();
+            batch.put("key", vec![0; 1000]);
+            batch.delete("key");
+            kv.write(batch).unwrap();
+            let state = kv.shared.read();
+            assert!(state.active.bytes() < MEMTABLE_BYTES && state.version.is_empty());
+        }
+    }
+
+    #[test]
+    fn what_a_large_file_hides_is_known_from_a_sample() {
+        const ROWS: u64 = 8 * HIDING_SAMPLES;
+        let kv = open(usize::MAX / 4);
+        for first in [0, ROWS / 2] {
+            let mut batch = Batch::default();
+            (first..first + ROWS).for_each(|number| batch.put(number.to_be_bytes().to_vec(), "value"));
+            kv.write(batch).unwrap();
+            kv.checkpoint().unwrap();
+        }
+        let hiding = kv.shared.read().version.files[0].facts.hiding;
+        assert!(hiding.abs_diff(ROWS / 2) < ROWS / 20, "{hiding} of {ROWS}");
+    }
 }

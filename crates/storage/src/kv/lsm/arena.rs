@@ -1,7 +1,8 @@
 //! The bytes of a memtable, one behind the other. Nothing is given back before all is.
 //!
 //! Rows with allocations of their own would lie between those of requests, which live for moments: the heap would be full of
-//! holes, and a flush would give them back one by one.
+//! holes, and a flush would give them back one by one. Crates of arenas lend references, which a memtable could not keep
+//! beside their owner; this one gives numbers.
 
 use std::num::NonZeroU32;
 
