@@ -71,8 +71,10 @@ impl SmallDisk {
     pub(crate) fn fill_until(&self, free: u64) {
         self.make_room();
         let ballast = std::fs::File::create(self.ballast()).unwrap();
-        let bytes = self.free().saturating_sub(free);
-        std::io::copy(&mut std::io::Read::take(std::io::repeat(1), bytes), &mut &ballast).unwrap();
+        // In steps, since the server may be writing, too.
+        while let bytes @ 1.. = self.free().saturating_sub(free).min(1 << 20) {
+            std::io::copy(&mut std::io::Read::take(std::io::repeat(1), bytes), &mut &ballast).unwrap();
+        }
     }
 
     pub(crate) fn make_room(&self) {

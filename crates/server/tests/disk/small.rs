@@ -15,8 +15,9 @@ use crate::process::{Server, SmallDisk};
 const WORKFLOWS: &str = "temporal.api.workflowservice.v1.WorkflowService";
 const OPERATORS: &str = "temporal.api.operatorservice.v1.OperatorService";
 const MIB: u64 = 1 << 20;
-/// Of the small disk, in MiB. A quarter of it is the reserve.
-const DISK: u64 = 128;
+/// Of the small disk, in MiB. A quarter of it is the reserve, and a quarter of that holds all that is written until then:
+/// the first checkpoint may come at any time.
+const DISK: u64 = 256;
 const AT_A_TIME: usize = 8;
 const PATIENCE: Duration = Duration::from_secs(120);
 
