@@ -295,7 +295,6 @@ impl Wal {
         thread::Builder::new().name("wal-writer".to_owned()).spawn(move || {
             let _guard = StopOnPanic(&shared);
             shared.queue.set_writer_thread();
-            shared.spares.request();
             loop {
                 let flow = match writer.next() {
                     Ok(Next::Batch(batch)) => {

@@ -265,6 +265,11 @@ impl Writer {
 
     fn publish_position(&self) {
         *lock(&self.shared.position) = Position { segment: self.head.sequence, offset: self.end };
+        self.shared.spares.follow(
+            self.head.sequence,
+            self.head.len.saturating_sub(self.end),
+            self.config.segment_bytes,
+        );
     }
 
     fn frame(&self) -> Frame {
@@ -299,7 +304,6 @@ impl Writer {
         self.closed.push_back(std::mem::replace(&mut self.head, Arc::new(head)));
         self.end = DATA_START;
         self.cleaning |= self.is_cleaning_due();
-        self.shared.spares.request();
         Ok(())
     }
 

@@ -3,9 +3,11 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::sync_channel;
 use std::sync::{Arc, Barrier};
+use std::time::Duration;
 
 use bytes::Bytes;
 use storage::{RealDisk, Wal, WalConfig};
+use tokio::time::Instant;
 
 use crate::wal_basics::{check_entries, entries};
 
@@ -78,4 +80,37 @@ fn an_idle_writer_wakes_up_for_each_submission() {
     assert_eq!(wal.stats().syncs, 199);
     wal.shutdown();
     writer.join().unwrap();
+}
+
+#[test]
+fn the_next_segment_is_zeroed_as_the_log_grows() {
+    const SEGMENT_BYTES: u64 = 4 << 20;
+    const STEP_BYTES: u64 = 256 << 10;
+    let directory = tempfile::tempdir().unwrap();
+    let config = WalConfig { segment_bytes: SEGMENT_BYTES, ..config() };
+    let wal = Wal::open(Arc::new(RealDisk::open(directory.path()).unwrap()), config).unwrap();
+    let writer = wal.spawn_writer_thread().unwrap();
+    let spare_bytes = || -> u64 {
+        let files = std::fs::read_dir(directory.path()).unwrap().map(Result::unwrap);
+        let spares = files.filter(|file| file.file_name().to_string_lossy().starts_with("spare-"));
+        spares.map(|file| file.metadata().unwrap().len()).sum()
+    };
+    let (sender, receiver) = sync_channel(1);
+    // Into the second segment, for about a quarter of it.
+    for index in 1..=160 {
+        let sender = sender.clone();
+        wal.group(1).append(entries(index..index + 1, 32 << 10), Box::new(move |result| sender.send(result).unwrap()));
+        receiver.recv().unwrap().unwrap();
+        let due = (2 * wal.position().offset).next_multiple_of(STEP_BYTES).min(SEGMENT_BYTES);
+        let begun = Instant::now();
+        while spare_bytes() < due || due == SEGMENT_BYTES && wal.stats().zeroed_bytes < 2 * SEGMENT_BYTES {
+            assert!(begun.elapsed() < Duration::from_secs(60), "{due} bytes are due after entry {index}");
+            std::thread::yield_now();
+        }
+        assert_eq!(spare_bytes(), due, "after entry {index}");
+    }
+    assert_eq!((wal.position().segment, wal.stats().zeroed_bytes), (2, 2 * SEGMENT_BYTES), "the writer took that file");
+    wal.shutdown();
+    writer.join().unwrap();
+    assert_eq!(spare_bytes(), 0, "what is unfinished is removed");
 }
