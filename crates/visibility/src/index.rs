@@ -28,7 +28,7 @@ mod build;
 mod feed;
 mod upkeep;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use api::Error;
@@ -81,6 +81,8 @@ struct Inbox {
 
 #[derive(Default)]
 struct State {
+    /// What came before all that is in the inbox, and is still to be looked at. None: a later change replaces it.
+    opened: VecDeque<(u64, Option<Op>)>,
     /// By namespace.
     spaces: BTreeMap<String, Space>,
     /// For each list of changes in the store, how many rows of heads are there because of it.
@@ -158,17 +160,19 @@ impl Index {
     /// The state with everything that was written before the call.
     fn settled(&self) -> MutexGuard<'_, State> {
         let mut state = self.locked();
+        self.open_inbox(&mut state);
+        state.take_opened(&self.inner, usize::MAX);
+        state
+    }
+
+    fn open_inbox(&self, state: &mut State) {
         let changes = std::mem::take(&mut self.inbox().changes);
         // A run that starts and ends within moments is looked at once.
         let last: HashMap<Bytes, usize> =
             changes.iter().enumerate().filter_map(|(at, (_, change))| Some((key_of(change)?.clone(), at))).collect();
-        for (at, (number, change)) in changes.into_iter().enumerate() {
-            state.noted.entry(number).or_default();
-            if key_of(&change).is_none_or(|key| last.get(key) == Some(&at)) {
-                state.take(&self.inner, number, change);
-            }
-        }
-        state
+        state.opened.extend(changes.into_iter().enumerate().map(|(at, (number, change))| {
+            (number, Some(change).filter(|change| key_of(change).is_none_or(|key| last.get(key) == Some(&at))))
+        }));
     }
 
     /// What its segments take in the store, before that compresses them.
@@ -215,6 +219,20 @@ fn cell_of(key: &[u8]) -> Option<Cell> {
 }
 
 impl State {
+    fn take_opened(&mut self, inner: &Inner, changes_max: usize) {
+        for _ in 0..changes_max {
+            let Some((number, change)) = self.opened.pop_front() else { break };
+            self.noted.entry(number).or_default();
+            if let Some(change) = change {
+                self.take(inner, number, change);
+            }
+        }
+        if self.opened.is_empty() {
+            // Its room may be that of a flood.
+            self.opened = VecDeque::new();
+        }
+    }
+
     fn take(&mut self, inner: &Inner, number: u64, change: Op) {
         match change {
             Op::Put { key, value } => {

@@ -312,7 +312,7 @@ async fn check(seed: u64) {
         let kv = IndexedKv::new(Arc::clone(&memory) as _, index.clone());
         let indexed = Service::new(Arc::clone(&rows), index.clone(), None);
         write(&dice, &kv, &*rows);
-        for _ in 0..dice.below(8) {
+        for _ in 0..dice.below(24) {
             index.step(&mut retired).expect("memory gives it");
         }
         if dice.below(6) == 0 {

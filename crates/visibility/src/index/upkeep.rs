@@ -29,6 +29,11 @@ const HEADS: usize = 4;
 const MERGED: usize = 16;
 /// So many lists of changes that nothing of is left are removed from the store.
 const NOTED_MAX: usize = 1024;
+/// Changes are looked at in pieces of so small a part of a head. A thread that keeps its core for milliseconds holds up
+/// whoever is woken there, and all that came in an interval takes as long.
+const PIECES_PER_HEAD: usize = 512;
+/// More are done in one go: on so busy a node each piece would queue behind requests, and lists would have to catch up.
+const PIECES_MAX: usize = 64;
 
 impl Index {
     /// Does what is due until `stop`.
@@ -72,7 +77,18 @@ impl Index {
         if self.has_to_begin() {
             return self.build();
         }
-        Ok(self.seal()? || self.merge(retired)? || self.tidy()? || self.build()?)
+        Ok(self.take_piece() || self.seal()? || self.merge(retired)? || self.tidy()? || self.build()?)
+    }
+
+    /// Looks at the next changes. Says whether that has left some of those that were there when it began.
+    fn take_piece(&self) -> bool {
+        let mut state = self.locked();
+        if state.opened.is_empty() {
+            self.open_inbox(&mut state);
+        }
+        let (piece, all) = (self.inner.head_rows.div_ceil(PIECES_PER_HEAD), state.opened.len());
+        state.take_opened(&self.inner, if all > PIECES_MAX * piece { all } else { piece });
+        !state.opened.is_empty()
     }
 
     /// Makes a segment of the largest head, if there are too many rows in heads.
@@ -175,6 +191,7 @@ impl State {
     /// Which rows of segments are out of date. Lists of changes that say no more than that
     /// are not needed from now on.
     pub(super) fn write_down(&mut self, batch: &mut Batch) {
+        assert!(self.opened.is_empty(), "a list of changes is not forgotten while a part of it is still to come");
         for part in self.spaces.values_mut().flat_map(|space| &mut space.parts).filter(|part| part.is_changed) {
             Shelf::put_alive(batch, part.stored.id, &part.alive);
             part.is_changed = false;
