@@ -113,7 +113,7 @@ enum Task {
         /// Packs this binary instead of building one.
         #[arg(long, value_name = "FILE")]
         binary: Option<std::path::PathBuf>,
-        /// Compiles the server for what it does under load: it needs a third less CPU, and building it three times as long.
+        /// Compiles the server for what it does under load: it needs a sixth less CPU, and is compiled twice.
         #[arg(long, conflicts_with = "binary")]
         pgo: bool,
     },
