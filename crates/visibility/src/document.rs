@@ -89,17 +89,12 @@ impl Document {
     /// The system attribute of this name.
     pub(crate) fn system(&self, name: &str) -> Option<Value> {
         let info = &self.info;
-        let text = |text: &str| Some(Value::Text(text.to_owned())).filter(|_| !text.is_empty());
         let when_closed = |value: i64| info.close_time.as_ref().map(|_| Value::Int(value));
         match name {
-            "WorkflowId" => text(self.workflow_id()),
-            "RunId" => text(self.run_id()),
-            "WorkflowType" => text(info.r#type.as_ref().map_or("", |kind| &kind.name)),
             "StartTime" => nanos(info.start_time.as_ref()).map(Value::Time),
             "ExecutionTime" => nanos(info.execution_time.as_ref()).map(Value::Time),
             "CloseTime" => self.close_nanos().map(Value::Time),
             EXECUTION_STATUS => Some(Value::Int(i64::from(info.status))),
-            "TaskQueue" => text(&info.task_queue),
             "HistoryLength" => when_closed(info.history_length),
             EXECUTION_DURATION => {
                 let duration = info.execution_duration.as_ref()?;
@@ -107,12 +102,25 @@ impl Document {
             }
             "StateTransitionCount" => when_closed(info.state_transition_count),
             "HistorySizeBytes" => when_closed(info.history_size_bytes),
-            "ParentWorkflowId" => text(info.parent_execution.as_ref().map_or("", |parent| &parent.workflow_id)),
-            "ParentRunId" => text(info.parent_execution.as_ref().map_or("", |parent| &parent.run_id)),
-            "RootWorkflowId" => text(info.root_execution.as_ref().map_or("", |root| &root.workflow_id)),
-            "RootRunId" => text(info.root_execution.as_ref().map_or("", |root| &root.run_id)),
-            _ => None,
+            _ => self.text(name).map(|text| Value::Text(text.to_owned())),
         }
+    }
+
+    /// The same of those that are texts. An empty one is none.
+    pub(crate) fn text(&self, name: &str) -> Option<&str> {
+        let info = &self.info;
+        let text = match name {
+            "WorkflowId" => self.workflow_id(),
+            "RunId" => self.run_id(),
+            "WorkflowType" => &info.r#type.as_ref()?.name,
+            "TaskQueue" => &info.task_queue,
+            "ParentWorkflowId" => &info.parent_execution.as_ref()?.workflow_id,
+            "ParentRunId" => &info.parent_execution.as_ref()?.run_id,
+            "RootWorkflowId" => &info.root_execution.as_ref()?.workflow_id,
+            "RootRunId" => &info.root_execution.as_ref()?.run_id,
+            _ => return None,
+        };
+        Some(text).filter(|text| !text.is_empty())
     }
 }
 

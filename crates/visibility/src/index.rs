@@ -1,7 +1,7 @@
 //! An index over the rows of this node's replicas, made from them alone.
 //!
 //! ```text
-//! KV write ─▶ inbox ─▶ head: documents that changed lately, by key
+//! KV write ─▶ inbox ─▶ head: rows that changed lately, by key
 //!                        │ full: sealed                  (in the background)
 //!                        ▼
 //!                      segments: columns in the order of lists ─▶ merged, 16 into one
@@ -21,6 +21,7 @@ mod shelf;
 
 mod part;
 mod plan;
+mod recent;
 mod select;
 mod view;
 
@@ -28,14 +29,13 @@ mod build;
 mod feed;
 mod upkeep;
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use api::Error;
 use base::Cell;
 use bytes::Bytes;
 use storage::{Kv, Op};
-use temporalio_protos::temporal::api::workflow::v1::WorkflowExecutionInfo;
 
 pub use self::build::Progress;
 pub use self::feed::IndexedKv;
@@ -44,10 +44,10 @@ pub(crate) use self::view::{Found, View};
 
 use self::build::Building;
 use self::part::Part;
+use self::recent::RecentRow;
 use self::runs::RunName;
 use self::segment::{ROWS_MAX, RUN_ID, WORKFLOW_ID};
 use self::shelf::Shelf;
-use crate::document::Document;
 use crate::rows::{Rows, Run};
 
 /// See [`Inner::head_rows`].
@@ -81,8 +81,6 @@ struct Inbox {
 
 #[derive(Default)]
 struct State {
-    /// What came before all that is in the inbox, and is still to be looked at. None: a later change replaces it.
-    opened: VecDeque<(u64, Option<Op>)>,
     /// By namespace.
     spaces: BTreeMap<String, Space>,
     /// For each list of changes in the store, how many rows of heads are there because of it.
@@ -102,9 +100,8 @@ struct Space {
 }
 
 /// What changed lately.
-#[derive(Clone)]
 struct Recent {
-    document: Arc<Document>,
+    row: Arc<RecentRow>,
     /// By which list of changes.
     noted: u64,
 }
@@ -160,19 +157,17 @@ impl Index {
     /// The state with everything that was written before the call.
     fn settled(&self) -> MutexGuard<'_, State> {
         let mut state = self.locked();
-        self.open_inbox(&mut state);
-        state.take_opened(&self.inner, usize::MAX);
-        state
-    }
-
-    fn open_inbox(&self, state: &mut State) {
         let changes = std::mem::take(&mut self.inbox().changes);
         // A run that starts and ends within moments is looked at once.
-        let last: HashMap<Bytes, usize> =
-            changes.iter().enumerate().filter_map(|(at, (_, change))| Some((key_of(change)?.clone(), at))).collect();
-        state.opened.extend(changes.into_iter().enumerate().map(|(at, (number, change))| {
-            (number, Some(change).filter(|change| key_of(change).is_none_or(|key| last.get(key) == Some(&at))))
-        }));
+        let last: foldhash::HashMap<&Bytes, usize> =
+            changes.iter().enumerate().filter_map(|(at, (_, change))| Some((key_of(change)?, at))).collect();
+        for (at, (number, change)) in changes.iter().enumerate() {
+            state.noted.entry(*number).or_default();
+            if key_of(change).is_none_or(|key| last.get(key) == Some(&at)) {
+                state.take(&self.inner, *number, change);
+            }
+        }
+        state
     }
 
     /// What its segments take in the store, before that compresses them.
@@ -197,12 +192,12 @@ impl Index {
         if state.building.is_some() {
             return None;
         }
-        let shelf = Arc::clone(&self.inner.shelf);
+        let (shelf, rows) = (Arc::clone(&self.inner.shelf), Arc::clone(&self.inner.rows));
         let Some(space) = state.spaces.get(namespace_id) else {
-            return Some(View { shelf, head: Vec::new(), parts: Vec::new() });
+            return Some(View { shelf, rows, head: Vec::new(), parts: Vec::new() });
         };
-        let head = space.head.iter().filter_map(|(key, recent)| Some((cell_of(key)?, Arc::clone(&recent.document))));
-        Some(View { shelf, head: head.collect(), parts: space.parts.clone() })
+        let head = space.head.iter().filter_map(|(key, recent)| Some((cell_of(key)?, Arc::clone(&recent.row))));
+        Some(View { shelf, rows, head: head.collect(), parts: space.parts.clone() })
     }
 }
 
@@ -219,48 +214,30 @@ fn cell_of(key: &[u8]) -> Option<Cell> {
 }
 
 impl State {
-    fn take_opened(&mut self, inner: &Inner, changes_max: usize) {
-        for _ in 0..changes_max {
-            let Some((number, change)) = self.opened.pop_front() else { break };
-            self.noted.entry(number).or_default();
-            if let Some(change) = change {
-                self.take(inner, number, change);
-            }
-        }
-        if self.opened.is_empty() {
-            // Its room may be that of a flood.
-            self.opened = VecDeque::new();
-        }
-    }
-
-    fn take(&mut self, inner: &Inner, number: u64, change: Op) {
+    fn take(&mut self, inner: &Inner, number: u64, change: &Op) {
         match change {
             Op::Put { key, value } => {
-                let Some(run) = inner.rows.run(&key) else { return };
-                match inner.rows.info(&run, &value) {
-                    Some(info) => self.put(&key, &run, info, number),
-                    // A list that lacks one is better than none.
-                    None => tracing::error!(?run, "the row of an execution cannot be read and is not indexed"),
-                }
+                let Some(run) = inner.rows.run(key) else { return };
+                self.put(key, run, RecentRow::new(&*inner.rows, key, value), number);
             }
             Op::Delete { key } => {
                 if let Some(building) = &mut self.building {
-                    building.forget(&key);
+                    building.forget(key);
                 }
-                let Some(run) = inner.rows.run(&key) else { return };
-                self.leave_head(&run.namespace_id, &key);
+                let Some(run) = inner.rows.run(key) else { return };
+                self.leave_head(&run.namespace_id, key);
                 if let Some(space) = self.spaces.get_mut(&run.namespace_id) {
                     space.outdate(&run);
                 }
             }
             Op::DeleteRange { start, end } => {
                 if let Some(building) = &mut self.building {
-                    building.forget_range(&start, &end);
+                    building.forget_range(start, end);
                 }
-                for (namespace_id, key) in self.head_keys(&start, &end) {
+                for (namespace_id, key) in self.head_keys(start, end) {
                     self.leave_head(&namespace_id, &key);
                 }
-                if let Err(error) = self.outdate_range(inner, &start, &end) {
+                if let Err(error) = self.outdate_range(inner, start, end) {
                     tracing::error!(%error, "the index of executions is made anew");
                     self.begin_anew(number);
                 }
@@ -300,15 +277,12 @@ impl State {
         Ok(())
     }
 
-    fn put(&mut self, key: &[u8], run: &Run, mut info: WorkflowExecutionInfo, noted: u64) {
-        // Shown, but never looked for: pages are made from the rows.
-        info.memo = None;
-        let space = self.spaces.entry(run.namespace_id.clone()).or_default();
+    fn put(&mut self, key: &[u8], run: Run, row: RecentRow, noted: u64) {
+        let space = self.spaces.entry(run.namespace_id).or_default();
         // The key may be part of something larger, which must not be kept for its sake.
-        let recent = Recent { document: Arc::new(Document { info }), noted };
-        let before = space.head.insert(Bytes::copy_from_slice(key), recent);
+        let before = space.head.insert(Bytes::copy_from_slice(key), Recent { row: Arc::new(row), noted });
         if before.is_none() {
-            space.outdate(run);
+            space.outdate_run(RunName::of(&run.workflow_id, &run.run_id));
         }
         self.settle_note(before);
         *self.noted.entry(noted).or_default() += 1;
@@ -330,7 +304,10 @@ impl State {
 impl Space {
     /// What the segments say of the run is so no more.
     fn outdate(&mut self, run: &Run) {
-        let name = RunName::of(&run.workflow_id, &run.run_id);
+        self.outdate_run(RunName::of(&run.workflow_id, &run.run_id));
+    }
+
+    fn outdate_run(&mut self, name: RunName) {
         self.parts.iter_mut().for_each(|part| part.outdate_run(name));
     }
 

@@ -56,7 +56,10 @@ pub(crate) fn put_id(key: &mut Vec<u8>, id: &str) {
 /// Takes an id from the front of what is left of a key.
 pub(crate) fn take_id(rest: &mut &[u8]) -> Option<String> {
     match take_raw_id(rest)? {
-        (UUID, bytes) => Some(uuid::Uuid::from_slice(bytes).ok()?.hyphenated().to_string()),
+        (UUID, bytes) => {
+            let uuid = uuid::Uuid::from_slice(bytes).ok()?;
+            Some(uuid.hyphenated().encode_lower(&mut uuid::Uuid::encode_buffer()).to_owned())
+        }
         (_, bytes) => String::from_utf8(bytes.to_vec()).ok(),
     }
 }

@@ -13,7 +13,7 @@ use storage::Kv;
 use temporalio_protos::temporal::api::common::v1::WorkflowExecution;
 use temporalio_protos::temporal::api::workflow::v1::WorkflowExecutionInfo;
 
-use super::key::{Table, after_prefix, header, put_id, run_prefix, split, take_run};
+use super::key::{Table, after_prefix, header, put_id, run_prefix, split, take_id, take_run};
 use super::scan::CellScan;
 use crate::run::{RunKey, WorkflowKey};
 
@@ -105,13 +105,9 @@ impl VisibleRows {
 
     #[must_use]
     pub fn run(key: &[u8]) -> Option<VisibleRun> {
-        let run = decode(key)?;
-        let text = |id: &str| id.to_owned();
-        Some(VisibleRun {
-            namespace_id: text(run.workflow.namespace_id.as_str()),
-            workflow_id: text(run.workflow.workflow_id.as_str()),
-            run_id: text(run.run_id.as_str()),
-        })
+        let (_, mut rest) = split(key, Table::Visible)?;
+        let [namespace_id, workflow_id, run_id] = [take_id(&mut rest)?, take_id(&mut rest)?, take_id(&mut rest)?];
+        rest.is_empty().then_some(VisibleRun { namespace_id, workflow_id, run_id })
     }
 
     #[must_use]

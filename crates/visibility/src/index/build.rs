@@ -12,6 +12,7 @@ use bytes::Bytes;
 use storage::{Batch, Op};
 
 use super::part::Part;
+use super::recent::RecentRow;
 use super::shelf::{Shelf, ShelfError};
 use super::{Index, State, cell_of};
 
@@ -159,7 +160,7 @@ impl Index {
             if !space.is_some_and(|space| space.head.contains_key(&key)) && !building.is_gone(&key) {
                 let change =
                     row.map_or_else(|| Op::Delete { key: key.clone() }, |value| Op::Put { key: key.clone(), value });
-                state.take(&self.inner, number, change);
+                state.take(&self.inner, number, &change);
             }
         }
         Ok(())
@@ -180,7 +181,7 @@ impl Index {
             let key = rows.key(&run);
             let is_known = state.spaces.get(&run.namespace_id).is_some_and(|space| space.holds(&key, &run));
             if !is_known && !building.is_gone(&key) {
-                state.put(&key, &run, info, number);
+                state.put(&key, run, RecentRow::decoded(info), number);
             }
             building.rows += 1;
         }

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use api::internal::IndexRunIds;
-use xxhash_rust::xxh3::Xxh3;
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::packed::Packed;
 use super::segment::first_row;
@@ -24,10 +24,8 @@ pub(super) struct RunName {
 
 impl RunName {
     pub(super) fn of(workflow_id: &str, run_id: &str) -> Self {
-        let mut hash = Xxh3::new();
-        hash.update(run_id.as_bytes());
-        hash.update(workflow_id.as_bytes());
-        Self { hash: hash.digest(), id: run_id.as_bytes().first_chunk().copied().map_or(0, u64::from_be_bytes) }
+        let hash = xxh3_64([run_id, workflow_id].concat().as_bytes());
+        Self { hash, id: run_id.as_bytes().first_chunk().copied().map_or(0, u64::from_be_bytes) }
     }
 }
 
@@ -99,6 +97,16 @@ mod tests {
         let entropy = SeededEntropy::new(hour);
         let run_ids = (hour * 3600..).map(|second| entropy.uuid_at(Timestamp::from_millis(second * 1000)));
         run_ids.take(count).map(|run_id| RunName::of(workflow_id, &run_id)).collect()
+    }
+
+    #[test]
+    fn names_have_the_hashes_that_stores_hold() {
+        for workflow_id in [String::new(), "w".repeat(100), "w".repeat(1000)] {
+            let mut stored = xxhash_rust::xxh3::Xxh3::new();
+            stored.update(b"run");
+            stored.update(workflow_id.as_bytes());
+            assert_eq!(RunName::of(&workflow_id, "run").hash, stored.digest());
+        }
     }
 
     #[test]

@@ -1,14 +1,15 @@
 //! Some thousand executions of one namespace, column by column, in the order of lists. Never
 //! edited: which rows are out of date is kept beside it.
 
+use std::borrow::Cow;
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use std::sync::Arc;
 
-use base::{AttributeType, SYSTEM_ATTRIBUTES, cell_of};
+use base::{Cell, SYSTEM_ATTRIBUTES, cell_of};
 
 use super::numbers::{self, Numbers};
-use super::texts::{self, Texts};
+use super::texts::{self, Texts, TextsBuilder};
 use crate::document::{Document, Field};
 use crate::value::Value;
 
@@ -65,23 +66,22 @@ fn place(close: Option<i64>, start: Option<i64>) -> Place {
 }
 
 impl Segment {
-    pub(super) fn of(namespace_id: &str, documents: &[Arc<Document>]) -> Self {
-        assert!(documents.len() <= ROWS_MAX, "a segment of {} rows", documents.len());
-        let number = |document: &Document, name: &str| document.system(name).as_ref().and_then(numbers::number_of);
-        let place = |document: &Document| place(number(document, CLOSE), number(document, START));
-        let mut sorted: Vec<(Place, &Document)> =
-            documents.iter().map(|document| (place(document), &**document)).collect();
-        sorted.sort_by(|(left, one), (right, other)| left.cmp(right).then_with(|| other.run_id().cmp(one.run_id())));
-        let documents: Vec<&Document> = sorted.into_iter().map(|(_, document)| document).collect();
-        // Row by row: the documents are far more than a processor's cache holds.
-        let rows: Vec<_> = documents.iter().map(|document| NUMBERS.map(|name| number(document, name))).collect();
-        let column = |index: usize| Numbers::of(&rows.iter().map(|row| row[index]).collect::<Vec<_>>());
-        let mut numbers: BTreeMap<String, Numbers> =
-            NUMBERS.iter().enumerate().map(|(index, name)| ((*name).to_owned(), column(index))).collect();
-        let cells = documents.iter().map(|document| Some(cell_of(namespace_id, document.workflow_id()).index().into()));
-        numbers.insert(CELL.to_owned(), Numbers::of(&cells.collect::<Vec<_>>()));
-        let texts = system_texts(&documents).chain(attributes(&documents)).collect();
-        Self { rows: documents.len(), numbers, texts }
+    /// Each document is looked at once, and can go then: all of them are far more than a processor's cache holds.
+    pub(super) fn of<'a>(namespace_id: &str, documents: impl Iterator<Item = Cow<'a, Document>>) -> Self {
+        let (mut rows, mut texts) = (Vec::new(), TextColumns::new());
+        for document in documents {
+            texts.add(rows.len(), &document);
+            rows.push(Row::of(namespace_id, &document));
+        }
+        assert!(rows.len() <= ROWS_MAX, "a segment of {} rows", rows.len());
+        let mut order: Vec<usize> = (0..rows.len()).collect();
+        order.sort_by_key(|row| (rows[*row].place, Reverse(&rows[*row].run_id)));
+        let column = |number: &dyn Fn(&Row) -> Option<i64>| {
+            Numbers::of(&order.iter().map(|row| number(&rows[*row])).collect::<Vec<_>>())
+        };
+        let numbers = NUMBERS.iter().enumerate().map(|(at, name)| ((*name).to_owned(), column(&|row| row.numbers[at])));
+        let cells = (CELL.to_owned(), column(&|row| Some(row.cell.index().into())));
+        Self { rows: rows.len(), numbers: numbers.chain([cells]).collect(), texts: texts.finish(&order) }
     }
 
     /// One segment out of several, of the rows that `is_wanted`. Says for each of its rows
@@ -165,32 +165,54 @@ pub(super) fn first_row(rows: Range<usize>, is_so: impl Fn(usize) -> bool) -> us
     start
 }
 
-fn system_texts(documents: &[&Document]) -> impl Iterator<Item = (String, Texts)> {
-    let names = SYSTEM_ATTRIBUTES.iter().map(|(name, _)| *name).filter(|name| !NUMBERS.contains(name));
-    names.filter_map(|name| {
-        let field = Field::System(name.to_owned(), AttributeType::Keyword);
-        let own = own_of(&field).map(|own| Field::System(own.to_owned(), AttributeType::Keyword));
-        let entry = |document: &&Document| match document.value(&field)? {
-            value if own.as_ref().is_some_and(|own| document.value(own).as_ref() == Some(&value)) => {
-                Some(texts::entry_of_text(""))
-            }
-            Value::Text(text) => Some(texts::entry_of_text(&text)),
-            _ => None,
-        };
-        let texts = Texts::of(&documents.iter().map(entry).collect::<Vec<_>>());
-        (texts.entries() > 0).then(|| (name.to_owned(), texts))
-    })
+/// What a new segment needs of a document, beside its texts.
+struct Row {
+    place: Place,
+    run_id: String,
+    numbers: [Option<i64>; NUMBERS.len()],
+    cell: Cell,
 }
 
-fn attributes(documents: &[&Document]) -> impl Iterator<Item = (String, Texts)> {
-    let mut columns: BTreeMap<&str, Vec<Option<Vec<u8>>>> = BTreeMap::new();
-    for (row, document) in documents.iter().enumerate() {
-        let fields = document.info.search_attributes.iter().flat_map(|attributes| &attributes.indexed_fields);
-        for (name, payload) in fields {
-            let column = columns.entry(name).or_insert_with(|| vec![None; documents.len()]);
-            column[row] = texts::entry_of_json(&payload.data);
+impl Row {
+    fn of(namespace_id: &str, document: &Document) -> Self {
+        let number = |name: &str| document.system(name).as_ref().and_then(numbers::number_of);
+        Self {
+            place: place(number(CLOSE), number(START)),
+            run_id: document.run_id().to_owned(),
+            numbers: NUMBERS.map(number),
+            cell: cell_of(namespace_id, document.workflow_id()),
         }
     }
-    let columns = columns.into_iter().map(|(name, entries)| (name.to_owned(), Texts::of(&entries)));
-    columns.filter(|(_, texts)| texts.entries() > 0).collect::<Vec<_>>().into_iter()
+}
+
+/// The texts of a new segment.
+struct TextColumns {
+    system: Vec<(&'static str, TextsBuilder)>,
+    attributes: BTreeMap<String, TextsBuilder>,
+}
+
+impl TextColumns {
+    fn new() -> Self {
+        let names = SYSTEM_ATTRIBUTES.iter().map(|(name, _)| *name).filter(|name| !NUMBERS.contains(name));
+        Self { system: names.map(|name| (name, TextsBuilder::default())).collect(), attributes: BTreeMap::new() }
+    }
+
+    fn add(&mut self, row: usize, document: &Document) {
+        for (name, column) in &mut self.system {
+            let Some(text) = document.text(name) else { continue };
+            let is_own_root = ROOTS.iter().any(|(root, own)| root == name && document.text(own) == Some(text));
+            let text = if is_own_root { "" } else { text };
+            column.add(row, text.as_bytes(), || Some(texts::entry_of_text(text)));
+        }
+        for (name, payload) in document.info.search_attributes.iter().flat_map(|attributes| &attributes.indexed_fields)
+        {
+            let column = self.attributes.entry(name.clone()).or_default();
+            column.add(row, &payload.data, || texts::entry_of_json(&payload.data));
+        }
+    }
+
+    fn finish(self, order: &[usize]) -> BTreeMap<String, Texts> {
+        let columns = self.system.into_iter().map(|(name, column)| (name.to_owned(), column)).chain(self.attributes);
+        columns.filter_map(|(name, column)| Some((name, column.finish(order)?))).collect()
+    }
 }

@@ -1,6 +1,7 @@
 //! The index against the dumb model: the walk over all rows that answers while there is no
 //! index. Both get the same requests and must give the same bytes.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use api::internal::visibility_request::Ask;
@@ -10,7 +11,8 @@ use cluster::VisibilityService;
 use proptest::prelude::*;
 use prost::Message;
 use storage::{Batch, Kv, MemoryKv, Scan};
-use temporalio_protos::temporal::api::common::v1::{Payload, SearchAttributes, WorkflowExecution, WorkflowType};
+use temporalio_protos::temporal::api::common::v1::{Memo, Payload, SearchAttributes, WorkflowExecution, WorkflowType};
+use temporalio_protos::temporal::api::workflow::v1::WorkflowExecutionInfo;
 use temporalio_protos::temporal::api::workflowservice::v1::{
     CountWorkflowExecutionsResponse, ListWorkflowExecutionsResponse,
 };
@@ -21,14 +23,23 @@ use crate::rows::RowsPage;
 use crate::service::Service;
 
 /// Rows under keys of the same kind as history's: `cell | namespace | workflow id | run id`.
-struct Stored(Arc<MemoryKv>);
+struct Stored {
+    kv: Arc<MemoryKv>,
+    decoded: AtomicUsize,
+}
+
+impl Stored {
+    fn in_store(kv: &Arc<MemoryKv>) -> Arc<Self> {
+        Arc::new(Self { kv: Arc::clone(kv), decoded: AtomicUsize::new(0) })
+    }
+}
 
 const PAGE_ROWS: usize = 7;
 
 impl Rows for Stored {
     fn page(&self, namespace_id: Option<&str>, cursor: Option<Bytes>) -> Result<RowsPage, api::Error> {
         let start = cursor.unwrap_or_default();
-        let pairs = self.0.scan(&Scan::range(start, vec![0x10, 0], PAGE_ROWS)).expect("memory gives it");
+        let pairs = self.kv.scan(&Scan::range(start, vec![0x10, 0], PAGE_ROWS)).expect("memory gives it");
         let next = (pairs.len() == PAGE_ROWS).then(|| [&pairs[PAGE_ROWS - 1].0[..], &[0]].concat().into());
         let rows = pairs.iter().map(|(key, value)| {
             let run = self.run(key).expect("a key");
@@ -40,7 +51,7 @@ impl Rows for Stored {
     }
 
     fn get(&self, run: &Run) -> Result<Option<WorkflowExecutionInfo>, api::Error> {
-        Ok(self.0.get(&self.key(run)).expect("memory gives it").and_then(|value| self.info(run, &value)))
+        Ok(self.kv.get(&self.key(run)).expect("memory gives it").and_then(|value| self.info(run, &value)))
     }
 
     fn is_row(&self, key: &[u8]) -> bool {
@@ -64,6 +75,7 @@ impl Rows for Stored {
     }
 
     fn info(&self, _: &Run, value: &[u8]) -> Option<WorkflowExecutionInfo> {
+        self.decoded.fetch_add(1, Ordering::Relaxed);
         WorkflowExecutionInfo::decode(value).ok()
     }
 }
@@ -284,7 +296,7 @@ async fn compare(dice: &Dice, walk: &Service, indexed: &Service) {
 async fn check(seed: u64) {
     let dice = Dice(SeededEntropy::new(seed));
     let memory = Arc::new(MemoryKv::new());
-    let rows: Arc<dyn Rows> = Arc::new(Stored(Arc::clone(&memory)));
+    let rows: Arc<dyn Rows> = Stored::in_store(&memory);
     for _ in 0..dice.below(20) {
         write(&dice, &*memory, &*rows);
     }
@@ -326,6 +338,88 @@ async fn check(seed: u64) {
     let columns = memory.scan(&Scan::prefix(vec![0xF2, 4], 1 << 20)).expect("memory gives it");
     let kept: usize = columns.iter().map(|(_, piece)| piece.len()).sum();
     assert_eq!(index.size_bytes(), kept as u64, "and nothing else is kept");
+}
+
+/// A complete index with heads of four rows.
+struct Small {
+    rows: Arc<Stored>,
+    index: Index,
+}
+
+impl Small {
+    fn new() -> Self {
+        let memory = Arc::new(MemoryKv::new());
+        let rows = Stored::in_store(&memory);
+        let index = Index::with_heads(memory, Arc::clone(&rows) as _, 4, 1 << 20).expect("memory gives it");
+        let small = Self { rows, index };
+        small.catch_up();
+        small
+    }
+
+    fn catch_up(&self) {
+        let mut retired = Vec::new();
+        let is_done = (0..100).any(|_| !self.index.step(&mut retired).expect("memory gives it") && retired.is_empty());
+        assert!(is_done, "there is an end to the work");
+    }
+
+    fn put(&self, number: usize, is_readable: bool) {
+        let run = Run { namespace_id: "one".to_owned(), workflow_id: "w".to_owned(), run_id: number.to_string() };
+        let execution = Some(WorkflowExecution { workflow_id: run.workflow_id.clone(), run_id: run.run_id.clone() });
+        let info = WorkflowExecutionInfo { execution, ..Default::default() };
+        let mut batch = Batch::default();
+        batch.put(self.rows.key(&run), if is_readable { info.encode_to_vec() } else { vec![0xff] });
+        IndexedKv::new(Arc::clone(&self.rows.kv) as _, self.index.clone()).write(batch).expect("memory takes it");
+        self.catch_up();
+    }
+
+    async fn count(&self) -> i64 {
+        let ask = Some(Ask::Count(CountExecutions {}));
+        let request = VisibilityRequest { namespace_id: "one".to_owned(), ask, ..Default::default() };
+        let service = Service::new(Arc::clone(&self.rows) as _, self.index.clone(), None);
+        let response = service.call(request, Instant::now() + Duration::from_secs(600)).await.expect("a count");
+        CountWorkflowExecutionsResponse::decode(response.body).expect("a count").count
+    }
+
+    fn decoded(&self) -> usize {
+        self.rows.decoded.load(Ordering::Relaxed)
+    }
+}
+
+#[tokio::test]
+async fn a_row_is_decoded_once_and_not_before_somebody_looks() {
+    let small = Small::new();
+    [0, 1, 0, 1, 0].into_iter().for_each(|number| small.put(number, true));
+    assert_eq!(small.decoded(), 0);
+    assert_eq!((small.count().await, small.count().await, small.decoded()), (2, 2, 2));
+    [2, 2, 3].into_iter().for_each(|number| small.put(number, true));
+    assert!(small.index.size_bytes() > 0, "the head is a segment now");
+    assert_eq!((small.count().await, small.decoded()), (4, 4));
+}
+
+#[test]
+fn a_head_does_not_keep_large_memos() {
+    let rows = Stored::in_store(&Arc::new(MemoryKv::new()));
+    let run = Run { namespace_id: "one".to_owned(), workflow_id: "w".to_owned(), run_id: "r".to_owned() };
+    let fields = [("note".to_owned(), Payload { data: vec![0; 1 << 20], ..Payload::default() })].into();
+    let info = WorkflowExecutionInfo { history_length: 7, memo: Some(Memo { fields }), ..Default::default() };
+    let row = RecentRow::new(&*rows, &rows.key(&run), &info.encode_to_vec());
+    assert_eq!(row.stored_bytes(), 0);
+    assert_eq!(row.document(&*rows).expect("a row").info, WorkflowExecutionInfo { memo: None, ..info });
+}
+
+#[tokio::test]
+async fn rows_that_cannot_be_read_are_left_out() {
+    let small = Small::new();
+    // A whole head of them, one with some, and some that stay in a head.
+    let mut readable = 0;
+    for number in 0..10 {
+        let is_readable = [5, 6, 9].contains(&number);
+        small.put(number, is_readable);
+        readable += i64::from(is_readable);
+        assert_eq!(small.count().await, readable);
+    }
+    small.put(0, true);
+    assert_eq!(small.count().await, readable + 1);
 }
 
 proptest! {

@@ -105,6 +105,45 @@ pub(super) fn value_of(entry: &[u8], kind: AttributeType) -> Option<Value> {
     }
 }
 
+/// A column in the making, from one row after the other.
+#[derive(Default)]
+pub(super) struct TextsBuilder {
+    /// Some more than once.
+    entries: Vec<Vec<u8>>,
+    /// For each row, which of them; it may end before the last row.
+    rows: Vec<Option<usize>>,
+    /// What the last of them was made from. Most rows have what the one before them has.
+    source: Vec<u8>,
+}
+
+impl TextsBuilder {
+    /// The row has the entry that `make` makes of `source`. Rows ascend, and those that are left out have none.
+    pub(super) fn add(&mut self, row: usize, source: &[u8], make: impl FnOnce() -> Option<Vec<u8>>) {
+        if self.entries.is_empty() || self.source != source {
+            let Some(entry) = make() else { return };
+            self.entries.push(entry);
+            source.clone_into(&mut self.source);
+        }
+        self.rows.resize(row, None);
+        self.rows.push(Some(self.entries.len() - 1));
+    }
+
+    /// With the rows in this order. None: no row has anything.
+    pub(super) fn finish(self, order: &[usize]) -> Option<Texts> {
+        let mut sorted: Vec<(&[u8], usize)> = self.entries.iter().map(Vec::as_slice).zip(0..).collect();
+        sorted.sort_unstable_by_key(|(entry, _)| *entry);
+        let (mut entries, mut codes) = (Vec::new(), vec![0; sorted.len()]);
+        for (entry, at) in sorted {
+            if entries.last() != Some(&entry) {
+                entries.push(entry);
+            }
+            codes[at] = entries.len() as u64;
+        }
+        let code = |row: &usize| self.rows.get(*row).copied().flatten().map_or(0, |at| codes[at]);
+        (!entries.is_empty()).then(|| Texts::new(&entries, &order.iter().map(code).collect::<Vec<_>>()))
+    }
+}
+
 impl Texts {
     /// `entries` in order, each once; `codes` for each row.
     fn new(entries: &[&[u8]], codes: &[u64]) -> Self {
@@ -115,15 +154,6 @@ impl Texts {
             ends.push(bytes.len() as u64);
         }
         Self { ends: Packed::of(&ends), bytes: bytes.into(), codes: Packed::of(codes) }
-    }
-
-    pub(super) fn of(rows: &[Option<Vec<u8>>]) -> Self {
-        let mut entries: Vec<&[u8]> = rows.iter().flatten().map(Vec::as_slice).collect();
-        entries.sort_unstable();
-        entries.dedup();
-        let code = |entry: &Vec<u8>| entries.binary_search(&entry.as_slice()).map_or(0, |index| index as u64 + 1);
-        let codes: Vec<u64> = rows.iter().map(|entry| entry.as_ref().map_or(0, code)).collect();
-        Self::new(&entries, &codes)
     }
 
     /// One column out of several: `order` says for each new row where it comes from. A column

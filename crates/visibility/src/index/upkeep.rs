@@ -29,11 +29,6 @@ const HEADS: usize = 4;
 const MERGED: usize = 16;
 /// So many lists of changes that nothing of is left are removed from the store.
 const NOTED_MAX: usize = 1024;
-/// Changes are looked at in pieces of so small a part of a head. A thread that keeps its core for milliseconds holds up
-/// whoever is woken there, and all that came in an interval takes as long.
-const PIECES_PER_HEAD: usize = 512;
-/// More are done in one go: on so busy a node each piece would queue behind requests, and lists would have to catch up.
-const PIECES_MAX: usize = 64;
 
 impl Index {
     /// Does what is due until `stop`.
@@ -77,18 +72,7 @@ impl Index {
         if self.has_to_begin() {
             return self.build();
         }
-        Ok(self.take_piece() || self.seal()? || self.merge(retired)? || self.tidy()? || self.build()?)
-    }
-
-    /// Looks at the next changes. Says whether that has left some of those that were there when it began.
-    fn take_piece(&self) -> bool {
-        let mut state = self.locked();
-        if state.opened.is_empty() {
-            self.open_inbox(&mut state);
-        }
-        let (piece, all) = (self.inner.head_rows.div_ceil(PIECES_PER_HEAD), state.opened.len());
-        state.take_opened(&self.inner, if all > PIECES_MAX * piece { all } else { piece });
-        !state.opened.is_empty()
+        Ok(self.seal()? || self.merge(retired)? || self.tidy()? || self.build()?)
     }
 
     /// Makes a segment of the largest head, if there are too many rows in heads.
@@ -102,13 +86,15 @@ impl Index {
             if space.head.len() < head_rows && total < HEADS * head_rows {
                 return Ok(false);
             }
-            let head: Vec<_> = space.head.iter().take(ROWS_MAX).map(|(key, row)| (key.clone(), row.clone())).collect();
+            let head = space.head.iter().take(ROWS_MAX);
+            let head: Vec<_> = head.map(|(key, recent)| (key.clone(), Arc::clone(&recent.row))).collect();
             let namespace_id = namespace_id.clone();
             state.next_segment += 1;
             (namespace_id, head, state.next_segment - 1)
         };
-        let documents: Vec<_> = head.iter().map(|(_, recent)| Arc::clone(&recent.document)).collect();
-        let stored = self.inner.shelf.put(id, &namespace_id, &Segment::of(&namespace_id, &documents))?;
+        let rows = &*self.inner.rows;
+        let documents = head.iter().filter_map(|(_, row)| row.document_once(rows));
+        let stored = self.inner.shelf.put(id, &namespace_id, &Segment::of(&namespace_id, documents))?;
         let mut batch = Batch::default();
         Shelf::place(&mut batch, &stored);
         let mut part = Part::new(stored, None);
@@ -116,10 +102,10 @@ impl Index {
         for (key, sealed) in head {
             let space = state.spaces.get(&namespace_id);
             let now = space.and_then(|space| space.head.get(&key));
-            if now.is_some_and(|now| Arc::ptr_eq(&now.document, &sealed.document)) {
+            if now.is_some_and(|now| Arc::ptr_eq(&now.row, &sealed)) {
                 state.leave_head(&namespace_id, &key);
-            } else {
-                part.outdate_run(RunName::of(sealed.document.workflow_id(), sealed.document.run_id()));
+            } else if let Some(run) = rows.run(&key) {
+                part.outdate_run(RunName::of(&run.workflow_id, &run.run_id));
             }
         }
         state.spaces.entry(namespace_id).or_default().parts.push(part);
@@ -191,7 +177,6 @@ impl State {
     /// Which rows of segments are out of date. Lists of changes that say no more than that
     /// are not needed from now on.
     pub(super) fn write_down(&mut self, batch: &mut Batch) {
-        assert!(self.opened.is_empty(), "a list of changes is not forgotten while a part of it is still to come");
         for part in self.spaces.values_mut().flat_map(|space| &mut space.parts).filter(|part| part.is_changed) {
             Shelf::put_alive(batch, part.stored.id, &part.alive);
             part.is_changed = false;

@@ -7,6 +7,7 @@ use base::{CELLS, Cell, CellRange};
 
 use super::part::Part;
 use super::plan::Plan;
+use super::recent::RecentRow;
 use super::segment::{CELL, CLOSE, RUN_ID, START, Segment, WORKFLOW_ID, first_row, is_number, own_of};
 use super::select::first_rows;
 use super::shelf::{Shelf, ShelfError};
@@ -14,12 +15,14 @@ use super::texts;
 use crate::document::{Document, Field};
 use crate::list::{Counts, Place, Ranking};
 use crate::query::Query;
+use crate::rows::Rows;
 use crate::value::Value;
 
 /// See the module.
 pub(crate) struct View {
     pub(super) shelf: Arc<Shelf>,
-    pub(super) head: Vec<(Cell, Arc<Document>)>,
+    pub(super) rows: Arc<dyn Rows>,
+    pub(super) head: Vec<(Cell, Arc<RecentRow>)>,
     pub(super) parts: Vec<Part>,
 }
 
@@ -170,7 +173,7 @@ impl View {
 
     fn matching_head(&self, query: &Query, cells: &[CellRange]) -> impl Iterator<Item = &Document> {
         let asked = self.head.iter().filter(|(cell, _)| cells.iter().any(|range| range.contains(*cell)));
-        asked.map(|(_, document)| &**document).filter(|document| query.filter.matches(document))
+        asked.filter_map(|(_, row)| row.document(&*self.rows)).filter(|document| query.filter.matches(document))
     }
 }
 
