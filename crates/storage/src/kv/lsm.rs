@@ -16,6 +16,7 @@ mod filter;
 mod layer;
 mod manifest;
 mod memtable;
+mod prefetch;
 mod prefix;
 mod rows;
 
@@ -173,8 +174,13 @@ impl Kv for LsmKv {
         batch.check_keys();
         self.check()?;
         let shared = &self.shared;
+        let deleted = batch.ops.iter().filter_map(|op| match op {
+            Op::Delete { key } => Some(KeyHash::of(key)),
+            Op::Put { .. } | Op::DeleteRange { .. } => None,
+        });
         let unflushed = {
             let mut state = shared.write();
+            state.version.prefetch(deleted);
             for op in &batch.ops {
                 if let Op::DeleteRange { start, end } = op
                     && start < end
@@ -261,6 +267,12 @@ impl Version {
 
     fn sealed_bytes(&self) -> usize {
         self.sealed.iter().map(|table| table.bytes()).sum()
+    }
+
+    /// What [`Version::may_hold`] is going to look at for these keys.
+    fn prefetch(&self, keys: impl Iterator<Item = KeyHash>) {
+        let keys: Vec<_> = keys.collect();
+        self.files.iter().for_each(|file| file.prefetch(&keys));
     }
 
     fn may_hold(&self, key: &[u8]) -> bool {

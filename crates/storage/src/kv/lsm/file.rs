@@ -144,6 +144,10 @@ impl SortedFile {
         self.filter.may_hold(key)
     }
 
+    pub(super) fn prefetch(&self, keys: &[KeyHash]) {
+        self.filter.prefetch(keys);
+    }
+
     /// What lies in `start <= key < end`, by the blocks that begin there: the share of the rows that is its
     /// share of the bytes, since bytes are what removing it gives back.
     pub(super) fn rows_between(&self, start: &[u8], end: &[u8]) -> u64 {
@@ -427,7 +431,9 @@ impl Writer {
         let (offset, before) = (self.at + self.out.len() as u64, self.out.len());
         block::close(&self.raw, &mut self.out);
         self.raw.clear();
-        self.hashes.drain(..).for_each(|hash| self.filter.add(hash));
+        self.filter.add_all(&self.hashes);
+        self.hashes.clear();
+        self.prefixes.end_block();
         let len = u32::try_from(self.out.len() - before).map_err(io::Error::other)?;
         let fence = Fence { from: std::mem::take(&mut self.from), offset, len };
         self.ranges.as_mut().unwrap_or(&mut self.rows).push(fence);

@@ -3,6 +3,8 @@
 
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::prefetch::prefetch;
+
 /// Only of new filters: those that are read have the size that they were given.
 const BITS_PER_KEY: u64 = 12;
 const PROBES: u32 = 6;
@@ -50,7 +52,17 @@ impl Filter {
         self.lines.iter().flat_map(|line| line.0).for_each(|word| out.extend(word.to_le_bytes()));
     }
 
-    pub(super) fn add(&mut self, key: KeyHash) {
+    /// Before many keys are added or asked for.
+    pub(super) fn prefetch(&self, keys: &[KeyHash]) {
+        prefetch(keys.iter().map(|key| self.lines[self.line(*key)].0[0]));
+    }
+
+    pub(super) fn add_all(&mut self, keys: &[KeyHash]) {
+        self.prefetch(keys);
+        keys.iter().for_each(|key| self.add(*key));
+    }
+
+    fn add(&mut self, key: KeyHash) {
         let line = self.line(key);
         let Line(words) = &mut self.lines[line];
         for (word, bit) in probes(key) {

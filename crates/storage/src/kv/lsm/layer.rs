@@ -2,6 +2,7 @@
 //! Reads and compactions are the same merge of them.
 
 use std::io;
+use std::ops::Bound;
 
 use super::file::{FileCursor, SortedFile};
 use super::memtable::Memtable;
@@ -67,6 +68,9 @@ impl<'a> Layer<'a> {
     fn rows(self, bounds: KeyRange<'a>, way: Way) -> io::Result<Cursor<'a>> {
         match self {
             Self::Memory(table) if way == Way::Descending => Ok(Cursor::memory(table.rows().range(bounds).rev())),
+            Self::Memory(table) if bounds == (Bound::Unbounded, Bound::Unbounded) && way == Way::Bulk => {
+                Ok(Cursor::memory(table.rows().all()))
+            }
             Self::Memory(table) => Ok(Cursor::memory(table.rows().range(bounds))),
             Self::File(file) => Ok(Cursor::File(file.rows(bounds, way)?)),
         }

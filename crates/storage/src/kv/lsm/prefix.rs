@@ -54,6 +54,8 @@ pub(super) struct PrefixFilter {
     filter: Filter,
     pub(super) count: u64,
     last: Option<KeyHash>,
+    /// Not in the filter yet: they are added together.
+    of_block: Vec<KeyHash>,
     /// Some deleted range is not within one prefix, so that it may hide anything.
     has_wide_ranges: bool,
 }
@@ -62,20 +64,32 @@ impl PrefixFilter {
     /// For up to so many prefixes.
     pub(super) fn new(extractor: PrefixExtractor, prefixes: u64) -> Self {
         let filter = Filter::new(prefixes);
-        Self { extractor_id: extractor.id(), filter, count: 0, last: None, has_wide_ranges: false }
+        Self {
+            extractor_id: extractor.id(),
+            filter,
+            count: 0,
+            last: None,
+            of_block: Vec::new(),
+            has_wide_ranges: false,
+        }
     }
 
     pub(super) fn is_of(&self, extractor: PrefixExtractor) -> bool {
         self.extractor_id == extractor.id()
     }
 
+    /// It counts from the end of its block on.
     pub(super) fn add_row(&mut self, prefix: Option<KeyHash>) {
         if let Some(prefix) = prefix
             && self.last.replace(prefix) != Some(prefix)
         {
-            self.filter.add(prefix);
-            self.count += 1;
+            self.of_block.push(prefix);
         }
+    }
+
+    pub(super) fn end_block(&mut self) {
+        self.filter.add_all(&self.of_block);
+        self.count += self.of_block.drain(..).len() as u64;
     }
 
     pub(super) fn add_range(&mut self, prefix: Option<KeyHash>) {
@@ -113,6 +127,7 @@ impl PrefixFilter {
             filter: Filter::from_bytes(filter)?,
             count: u64::from_le_bytes(*count),
             last: None,
+            of_block: Vec::new(),
             has_wide_ranges: *has_wide_ranges != 0,
         })
     }

@@ -11,11 +11,15 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use super::arena::{Arena, Place};
+use super::prefetch::{LINE_BYTES, prefetch};
 use crate::kv::KeyRange;
 
 const PAGE_ROWS: usize = 64;
 /// Pages are about two thirds full.
 const ROW_BYTES: usize = size_of::<Slot>() * 3 / 2;
+
+/// Of one value. The processor sees by itself where a long one goes on, and the rows of a page have to fit into its cache.
+const PREFETCHED_LINES_MAX: usize = 16;
 
 /// A key and its value, `None` for a deletion.
 pub(super) type Row<'a> = (&'a [u8], Option<&'a [u8]>);
@@ -63,6 +67,7 @@ impl<'a> Key<'a> {
     /// Its page, and its place there or else the one that it would have.
     fn search(self, pages: &[Vec<Slot>], arena: &Arena) -> (usize, Result<usize, usize>) {
         let page = pages[1..].partition_point(|page| self.order_of(&page[0], arena).is_le());
+        prefetch(pages[page].iter().step_by(LINE_BYTES / size_of::<Slot>()).map(|slot| slot.head));
         (page, pages[page].binary_search_by(|slot| self.order_of(slot, arena)))
     }
 
@@ -143,6 +148,16 @@ impl Rows {
         slots.map(|slot| self.row(slot))
     }
 
+    /// For who reads all of them. Their bytes lie in the order in which they came, all over the arena.
+    pub(super) fn all(&self) -> impl Iterator<Item = Row<'_>> {
+        self.buckets.values().flatten().flat_map(|slots| {
+            let rows = slots.iter().map(|slot| self.row(slot));
+            let bytes = rows.clone().flat_map(|(key, value)| [key, value.unwrap_or_default()]);
+            prefetch(bytes.flat_map(|bytes| bytes.iter().copied().step_by(LINE_BYTES).take(PREFETCHED_LINES_MAX)));
+            rows
+        })
+    }
+
     fn row(&self, slot: &Slot) -> Row<'_> {
         (self.arena.get(slot.key), slot.value.map(|value| self.arena.get(value)))
     }
@@ -186,6 +201,7 @@ mod tests {
                 let expected = model.range::<[u8], _>((start, end)).map(|(key, value)| (&key[..], value.as_deref()));
                 assert!(rows.range((start, end)).eq(expected.clone()));
                 assert!(rows.range((start, end)).rev().eq(expected.rev()));
+                assert!(rows.all().eq(rows.range((Unbounded, Unbounded))));
             }
         }
         assert!(pages_max > 4 && rows.buckets.is_empty(), "{pages_max} pages at most, {} rows left", rows.len());
