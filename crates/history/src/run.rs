@@ -55,7 +55,12 @@ impl Hash for WorkflowKey {
 /// One run of a workflow. A step hands it to a dozen tables and queues: clones share their ids, know each other without
 /// comparing them, and encode them once.
 #[derive(Clone)]
-pub(crate) struct RunKey(Arc<RunIds>);
+pub(crate) struct RunKey {
+    /// These two nearly always tell keys apart, without a look at the ids: those of other runs are not in the processor's cache.
+    cell: Cell,
+    hash: u32,
+    ids: Arc<RunIds>,
+}
 
 pub(crate) struct RunIds {
     pub(crate) workflow: WorkflowKey,
@@ -74,7 +79,10 @@ pub(crate) enum Kind {
 
 impl RunKey {
     pub(crate) fn new(workflow: WorkflowKey, run_id: RunId) -> Self {
-        Self(Arc::new(RunIds { workflow, run_id, encoded: OnceLock::new() }))
+        // Run ids end with a UUID, whose end is random.
+        let end = u64::from_le_bytes(run_id.as_str().as_bytes().last_chunk().copied().unwrap_or_default());
+        let hash = (end.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 32) as u32;
+        Self { cell: workflow.cell, hash, ids: Arc::new(RunIds { workflow, run_id, encoded: OnceLock::new() }) }
     }
 
     pub(crate) fn kind(&self) -> Kind {
@@ -90,13 +98,13 @@ impl Deref for RunKey {
     type Target = RunIds;
 
     fn deref(&self) -> &RunIds {
-        &self.0
+        &self.ids
     }
 }
 
 impl PartialEq for RunKey {
     fn eq(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.0, &other.0) || self.run_id == other.run_id && self.workflow == other.workflow
+        self.hash == other.hash && self.cmp(other).is_eq()
     }
 }
 
@@ -104,8 +112,8 @@ impl Eq for RunKey {}
 
 impl Ord for RunKey {
     fn cmp(&self, other: &Self) -> Ordering {
-        if Arc::ptr_eq(&self.0, &other.0) {
-            return Ordering::Equal;
+        if self.cell != other.cell || Arc::ptr_eq(&self.ids, &other.ids) {
+            return self.cell.cmp(&other.cell);
         }
         (&self.workflow, &self.run_id).cmp(&(&other.workflow, &other.run_id))
     }
@@ -123,10 +131,8 @@ impl fmt::Debug for RunKey {
     }
 }
 
-/// Run ids end with a UUID, whose end is random.
 impl Hash for RunKey {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        let end = self.run_id.as_str().as_bytes().last_chunk().copied().unwrap_or_default();
-        state.write_u64(u64::from_ne_bytes(end));
+        state.write_u32(self.hash);
     }
 }

@@ -144,7 +144,7 @@ pub(super) struct Cache {
     /// How many were inserted, and how many were added to `closed`, since the last eviction.
     newly_inserted: usize,
     newly_closed: usize,
-    currents: HashMap<WorkflowKey, Current>,
+    currents: foldhash::HashMap<WorkflowKey, Current>,
     currents_order: VecDeque<(u64, WorkflowKey)>,
 }
 
@@ -161,7 +161,7 @@ impl Cache {
             closed: VecDeque::new(),
             newly_inserted: 0,
             newly_closed: 0,
-            currents: HashMap::new(),
+            currents: HashMap::default(),
             currents_order: VecDeque::new(),
         }
     }
