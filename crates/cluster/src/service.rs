@@ -1,5 +1,7 @@
 //! What the services of a node offer to the others, local or one hop away.
 
+use std::sync::Arc;
+
 use api::Error;
 use api::internal::{
     HistoryRequest, HistoryResponse, MatchingRequest, MatchingResponse, PartitionKey, TaskRef, VisibilityRequest,
@@ -24,8 +26,8 @@ pub trait HistoryService: Send + Sync + 'static {
 /// What a worker waits for, in its own words.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Poll {
-    Workflow(PollWorkflowTaskQueueRequest),
-    Activity(PollActivityTaskQueueRequest),
+    Workflow(Arc<PollWorkflowTaskQueueRequest>),
+    Activity(Arc<PollActivityTaskQueueRequest>),
 }
 
 /// A parked poller, taken out of its queue for one task that is being committed.

@@ -107,7 +107,7 @@ impl Run {
             scheduled_event_id: task.scheduled_event_id,
             stamp: task.stamp,
             request_id: "poll".into(),
-            poll,
+            poll: poll.into(),
         };
         let (reply, _) = self.step(Command::StartWorkflowTask(Box::new(start)));
         let Reply::WorkflowTaskStarted(started) = reply else { panic!("{reply:?}") };
@@ -183,7 +183,7 @@ fn a_step_among_two_thousand_pending_activities_writes_what_it_changes() {
             scheduled_event_id: task.scheduled_event_id,
             stamp: task.stamp,
             request_id: "poll".into(),
-            poll,
+            poll: poll.into(),
         };
         let (_, started) = run.step(Command::StartActivityTask(Box::new(start)));
         let target =

@@ -6,11 +6,12 @@ use temporalio_protos::temporal::api::enums::v1::TaskQueueType;
 /// [`PartitionKey`] with an order; equal keys mean the same partition.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct Key {
-    pub namespace_id: String,
-    pub task_queue: String,
+    // Compared in this order: what is cheap or most often differs comes first.
     pub activity: bool,
     pub sticky: bool,
     pub partition: u32,
+    pub task_queue: String,
+    pub namespace_id: String,
 }
 
 impl Key {

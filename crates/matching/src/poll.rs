@@ -6,7 +6,6 @@
 //! already, the next attempt carries the same request id and gets the same answer. Only an
 //! answer lost after it left here waits for the task's start-to-close timer.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use api::Error;
@@ -41,7 +40,7 @@ pub(crate) struct Poll {
     pub(crate) namespace: String,
     /// What its frontend calls it; 0 when it has no name.
     pub(crate) id: u64,
-    pub(crate) ask: Arc<Ask>,
+    pub(crate) ask: Ask,
 }
 
 /// A poll's place in its queue. Dropping it gives everything back.
@@ -49,7 +48,7 @@ struct Ticket<'a> {
     handle: &'a Handle,
     key: &'a Key,
     poll_id: u64,
-    ask: &'a Arc<Ask>,
+    ask: &'a Ask,
     poller: PollerId,
     /// The poll's end in the matcher's time.
     end: Duration,
@@ -223,7 +222,7 @@ impl Ticket<'_> {
         let (deliver, inbox) = oneshot::channel();
         self.inbox = inbox;
         self.serving = None;
-        let payload = Waiter { poll_id: self.poll_id, deliver, ask: Arc::clone(self.ask) };
+        let payload = Waiter { poll_id: self.poll_id, deliver, ask: self.ask.clone() };
         self.handle.step(self.key, Input::Park { poller: self.poller, deadline: self.end, payload });
         self.was_waiting = self.inbox.is_empty();
     }
@@ -312,7 +311,7 @@ impl Ticket<'_> {
     /// Protobuf messages merge when joined, so the decision is simply appended.
     fn with_decision(&self, answer: &Bytes, poll_request_delta_suggestion: i32) -> Bytes {
         let decision = Some(PollerScalingDecision { poll_request_delta_suggestion });
-        let tail = match &**self.ask {
+        let tail = match self.ask {
             Ask::Workflow(_) => {
                 PollWorkflowTaskQueueResponse { poller_scaling_decision: decision, ..Default::default() }
                     .encode_to_vec()
@@ -373,12 +372,12 @@ fn start_request(ask: &Ask, start: &Start, namespace: &str) -> Box<HistoryReques
         Ask::Workflow(poll) => history_request::Request::StartWorkflowTask(StartWorkflowTask {
             task,
             request_id,
-            poll: Some(poll.clone()),
+            poll: Some((**poll).clone()),
         }),
         Ask::Activity(poll) => history_request::Request::StartActivityTask(StartActivityTask {
             task,
             request_id,
-            poll: Some(poll.clone()),
+            poll: Some((**poll).clone()),
         }),
     };
     Box::new(HistoryRequest {

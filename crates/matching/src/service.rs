@@ -190,8 +190,8 @@ impl Handle {
         let MatchingRequest { namespace_id, namespace, partition, poll_id, request } = request;
         let partition = || partition.ok_or_else(|| defect("a request without a partition"));
         let ask = match request.ok_or_else(|| defect("an empty request"))? {
-            Request::PollWorkflow(poll) => Ask::Workflow(poll),
-            Request::PollActivity(poll) => Ask::Activity(poll),
+            Request::PollWorkflow(poll) => Ask::Workflow(Arc::new(poll)),
+            Request::PollActivity(poll) => Ask::Activity(Arc::new(poll)),
             Request::DispatchQuery(query) => {
                 return Ok(Taken::Query(Box::new((partition()?.into(), namespace, query))));
             }
@@ -217,7 +217,7 @@ impl Handle {
         };
         let partition = partition()?;
         let key = partition.clone().into();
-        Ok(Taken::Poll(Box::new(Poll { partition, key, namespace, id: poll_id, ask: Arc::new(ask) })))
+        Ok(Taken::Poll(Box::new(Poll { partition, key, namespace, id: poll_id, ask })))
     }
 
     /// The matcher's time.

@@ -88,17 +88,17 @@ pub(crate) type Held = Task<TaskKey, Work>;
 pub(crate) type Step = Input<Waiter, TaskKey, Work>;
 
 /// Who polls, in the caller's own words.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) enum Ask {
-    Workflow(PollWorkflowTaskQueueRequest),
-    Activity(PollActivityTaskQueueRequest),
+    Workflow(Arc<PollWorkflowTaskQueueRequest>),
+    Activity(Arc<PollActivityTaskQueueRequest>),
 }
 
 impl Ask {
     fn to_poll(&self) -> Poll {
         match self {
-            Self::Workflow(poll) => Poll::Workflow(poll.clone()),
-            Self::Activity(poll) => Poll::Activity(poll.clone()),
+            Self::Workflow(poll) => Poll::Workflow(Arc::clone(poll)),
+            Self::Activity(poll) => Poll::Activity(Arc::clone(poll)),
         }
     }
 
@@ -149,7 +149,7 @@ pub(crate) struct Waiter {
     /// What its frontend calls it; 0 when it has no name.
     pub poll_id: u64,
     pub deliver: oneshot::Sender<Delivery>,
-    pub ask: Arc<Ask>,
+    pub ask: Ask,
 }
 
 /// What a parked poll is told.
@@ -264,6 +264,21 @@ impl Slot {
                 None
             }
         }
+    }
+
+    /// Says whether the service must wake sooner than it knew.
+    fn note_wake(&mut self, key: &Key, wakes: &mut BTreeSet<(Duration, Key)>) -> bool {
+        let wanted = self.matcher.wake_at();
+        if self.wake_at == wanted {
+            return false;
+        }
+        let first = wakes.first().map(|(at, _)| *at);
+        if let Some(at) = std::mem::replace(&mut self.wake_at, wanted) {
+            wakes.remove(&(at, key.clone()));
+        }
+        let Some(at) = wanted else { return false };
+        wakes.insert((at, key.clone()));
+        first.is_none_or(|first| at < first)
     }
 
     /// Only activities are lost with a worker that goes away.
@@ -415,8 +430,8 @@ impl State {
             let before = slot.matcher.tasks();
             slot.step(input, now, &mut effects);
             self.tasks = self.tasks - before + slot.matcher.tasks();
+            effects.wake_sooner = slot.note_wake(key, &mut self.wakes);
         }
-        effects.wake_sooner = self.note_wake(key);
         self.end_queries(&mut effects);
         effects
     }
@@ -440,22 +455,6 @@ impl State {
             }
         }
         all
-    }
-
-    /// Says whether the service must wake sooner than it knew.
-    fn note_wake(&mut self, key: &Key) -> bool {
-        let Some(slot) = self.partitions.get_mut(key) else { return false };
-        let wanted = slot.matcher.wake_at();
-        if slot.wake_at == wanted {
-            return false;
-        }
-        let first = self.wakes.first().map(|(at, _)| *at);
-        if let Some(at) = std::mem::replace(&mut slot.wake_at, wanted) {
-            self.wakes.remove(&(at, key.clone()));
-        }
-        let Some(at) = wanted else { return false };
-        self.wakes.insert((at, key.clone()));
-        first.is_none_or(|first| at < first)
     }
 
     /// Lets time pass in every partition; forgets idle ones and those that moved long ago.

@@ -1,6 +1,8 @@
 //! What can be asked of a run. Requests arrive as the public API's own messages, already
 //! checked by the frontend for form; rules of the workflow are checked in `decide`.
 
+use std::sync::Arc;
+
 use base::{NamespaceId, RunId, Timestamp, WorkflowId};
 use temporalio_protos::temporal::api::common::v1::{WorkerVersionStamp, WorkflowExecution};
 use temporalio_protos::temporal::api::history::v1::HistoryEvent;
@@ -108,7 +110,7 @@ pub struct StartWorkflowTask {
     pub stamp: i64,
     pub request_id: String,
     /// Who polled, on which queue, with which versions and capabilities.
-    pub poll: wf::PollWorkflowTaskQueueRequest,
+    pub poll: Arc<wf::PollWorkflowTaskQueueRequest>,
 }
 
 #[derive(Clone, Debug)]
@@ -129,7 +131,7 @@ pub struct StartActivityTask {
     pub scheduled_event_id: i64,
     pub stamp: i64,
     pub request_id: String,
-    pub poll: wf::PollActivityTaskQueueRequest,
+    pub poll: Arc<wf::PollActivityTaskQueueRequest>,
 }
 
 /// A task that was started for a poller which left before it got it: nobody runs it.

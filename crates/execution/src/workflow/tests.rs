@@ -66,7 +66,8 @@ impl Driver {
             poll: wf::PollWorkflowTaskQueueRequest {
                 task_queue: Some(TaskQueue { name: task.task_queue, ..TaskQueue::default() }),
                 ..Default::default()
-            },
+            }
+            .into(),
         };
         match self.send(Command::StartWorkflowTask(Box::new(command))) {
             Reply::WorkflowTaskStarted(started) => started,
@@ -140,7 +141,7 @@ fn hello() {
         scheduled_event_id: task.scheduled_event_id,
         stamp: task.stamp,
         request_id: "poll".into(),
-        poll: wf::PollActivityTaskQueueRequest::default(),
+        poll: wf::PollActivityTaskQueueRequest::default().into(),
     })));
     driver.send(Command::CompleteActivity(Box::new(CompleteActivity {
         target: ActivityTarget::Token { scheduled_event_id: 5, attempt: 1, started_event_id: 0 },

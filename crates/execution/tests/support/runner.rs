@@ -287,7 +287,8 @@ impl Runner {
                 task_queue: Some(TaskQueue { name: queue, kind: kind.into(), normal_name: normal.unwrap_or_default() }),
                 identity: call.text_or("worker", "worker"),
                 ..Default::default()
-            },
+            }
+            .into(),
         }
     }
 
@@ -318,7 +319,8 @@ impl Runner {
                 task_queue: Some(TaskQueue { name: "q".into(), ..Default::default() }),
                 identity: call.text_or("worker", "activity-worker"),
                 ..Default::default()
-            },
+            }
+            .into(),
         }
     }
 

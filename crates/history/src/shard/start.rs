@@ -148,7 +148,7 @@ impl Leader {
                 scheduled_event_id: reference.scheduled_event_id,
                 stamp: reference.stamp,
                 request_id,
-                poll,
+                poll: poll.into(),
             };
             if let Reply::WorkflowTaskStarted(started) =
                 self.step(draft, Command::StartWorkflowTask(Box::new(start)))?
@@ -180,7 +180,7 @@ impl Leader {
         let Some(poll) = eager_poll(request) else { return Ok(None) };
         let request_id = request.request_id.clone();
         let Some((scheduled_event_id, stamp)) = self.state(run).task_held_for(&request_id) else { return Ok(None) };
-        let start = StartWorkflowTask { scheduled_event_id, stamp, request_id, poll };
+        let start = StartWorkflowTask { scheduled_event_id, stamp, request_id, poll: poll.into() };
         // It changes nothing, so there is nothing to record.
         let mut draft = self.draft(run)?;
         match self.step(&mut draft, Command::StartWorkflowTask(Box::new(start)))? {

@@ -39,7 +39,7 @@ impl Leader {
             scheduled_event_id: task.scheduled_event_id,
             stamp: task.stamp,
             request_id,
-            poll,
+            poll: poll.into(),
         };
         let mut draft = self.draft(&run)?;
         let reply = self.step(&mut draft, Command::StartWorkflowTask(Box::new(command)))?;

@@ -189,7 +189,7 @@ fn an_activity_is_handed_to_a_waiting_poller_in_the_same_commit() {
         client.start("w").await;
         let task = client.poll_workflow(QUEUE).await;
         let (deliver, delivered) = oneshot::channel();
-        life.matching.park(Reservation { poll: Poll::Activity(Client::activity_poll()), deliver });
+        life.matching.park(Reservation { poll: Poll::Activity(Client::activity_poll().into()), deliver });
         client.complete(&task, vec![schedule_activity("a"), schedule_activity("b")]).await.unwrap();
         let activity = wf::PollActivityTaskQueueResponse::decode(delivered.await.unwrap().response.unwrap()).unwrap();
         assert_eq!(activity.activity_id, "a");
@@ -205,7 +205,7 @@ fn a_workflow_task_is_handed_to_a_waiting_poller_at_its_commit() {
     World::new().live(async |life| {
         let client = &life.client;
         let (deliver, delivered) = oneshot::channel();
-        life.matching.park(Reservation { poll: Poll::Workflow(Client::workflow_poll(QUEUE, "")), deliver });
+        life.matching.park(Reservation { poll: Poll::Workflow(Client::workflow_poll(QUEUE, "").into()), deliver });
         client.start("w").await;
         let task = wf::PollWorkflowTaskQueueResponse::decode(delivered.await.unwrap().response.unwrap()).unwrap();
         let shown = types(&task.history.as_ref().unwrap().events);
@@ -220,7 +220,7 @@ fn a_workflow_task_whose_poller_left_is_given_to_the_next() {
     World::new().live(async |life| {
         let client = &life.client;
         let (deliver, delivered) = oneshot::channel();
-        life.matching.park(Reservation { poll: Poll::Workflow(Client::workflow_poll(QUEUE, "")), deliver });
+        life.matching.park(Reservation { poll: Poll::Workflow(Client::workflow_poll(QUEUE, "").into()), deliver });
         drop(delivered);
         client.start("w").await;
         let [unread] = life.matching.taken_back().try_into().unwrap();
@@ -236,7 +236,7 @@ fn an_activity_whose_poller_left_is_offered_again() {
         client.start("w").await;
         let task = client.poll_workflow(QUEUE).await;
         let (deliver, delivered) = oneshot::channel();
-        life.matching.park(Reservation { poll: Poll::Activity(Client::activity_poll()), deliver });
+        life.matching.park(Reservation { poll: Poll::Activity(Client::activity_poll().into()), deliver });
         drop(delivered);
         let start = Instant::now();
         client.complete(&task, vec![schedule_activity("a")]).await.unwrap();
