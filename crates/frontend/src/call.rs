@@ -7,7 +7,7 @@
 //! ```
 //! The step in parentheses is still to come; its place is marked below.
 
-use std::future::Future;
+use std::future::{Future, ready};
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -19,13 +19,14 @@ use api::internal::{
 use base::{Clock, Entropy, cell_of};
 use bytes::Bytes;
 use cluster::Namespace;
+use futures_util::FutureExt as _;
 use prost::Message;
 use temporalio_protos::temporal::api::enums::v1::NamespaceState;
 use tokio::time::{Instant, timeout_at};
 
 use crate::about::{About, Execution};
 use crate::client::Client;
-use crate::limiter::Limiter;
+use crate::limiter::{self, Limiter};
 use crate::parting::Parting;
 use crate::request::PublicRequest;
 use crate::{Backend, Config, Limits, room, tuned, upgrade};
@@ -41,8 +42,11 @@ pub(crate) fn boxed<'a, F: Future + Send + 'a>(make: impl FnOnce() -> F) -> BoxF
     Box::into_pin(future)
 }
 
-/// Decodes a request, checks it and answers with an encoded response.
-pub(crate) type Handler = fn(Call, Bytes) -> BoxFuture<'static, Result<Bytes, Error>>;
+/// Ends with an encoded response.
+pub(crate) type Answering = BoxFuture<'static, Result<Bytes, Error>>;
+
+/// Decodes a request, checks it and answers.
+pub(crate) type Handler = fn(Call, Bytes) -> Answering;
 
 /// What all calls of a node share.
 pub(crate) struct State {
@@ -180,31 +184,53 @@ impl Call {
     }
 }
 
-/// Runs one handler behind the common steps.
-pub(crate) async fn run<R, F, Answer>(mut call: Call, body: Bytes, handler: F) -> Result<Bytes, Error>
+/// Runs one handler behind the common steps. These are done at once: in a future of their own, each waiting call would
+/// have room for its request twice.
+pub(crate) fn run<R, F, Answer>(call: Call, body: Bytes, handler: F) -> Answering
 where
-    R: PublicRequest,
-    F: FnOnce(Call, R::Scope, R) -> Answer,
-    Answer: Future<Output = Result<Bytes, Error>>,
+    R: PublicRequest + 'static,
+    F: FnOnce(Call, R::Scope, R) -> Answer + Send + 'static,
+    Answer: Future<Output = Result<Bytes, Error>> + Send + 'static,
 {
-    let request = R::decode(body).map_err(|error| Error::Malformed(format!("proto: {error}")))?;
-    let scope = match request.scope(&call) {
-        Err(Error::Unavailable(_)) if call.backend().namespaces().is_empty() => {
+    let request = match R::decode(body) {
+        Ok(request) => request,
+        Err(error) => return failed(Error::Malformed(format!("proto: {error}"))),
+    };
+    match request.scope(&call) {
+        Ok(scope) => if_admitted(call, |call| boxed(|| handler(call, scope, request))),
+        Err(Error::Unavailable(_)) if call.backend().namespaces().is_empty() => Box::pin(async move {
             let heard = call.backend().has_namespaces();
             // If it does not hear of them, the call says so once more.
             let _ = timeout_at(call.deadline.min(Instant::now() + STARTING_MAX), heard).await;
-            request.scope(&call)?
-        }
-        scope => scope?,
-    };
+            let scope = request.scope(&call)?;
+            if_admitted(call, |call| boxed(|| handler(call, scope, request))).await
+        }),
+        Err(error) => failed(error),
+    }
+}
+
+fn if_admitted(mut call: Call, handle: impl FnOnce(Call) -> Answering) -> Answering {
+    match admit_call(&mut call) {
+        Ok(None) => handle(call),
+        Ok(Some(waiting)) => Box::pin(handle(call).inspect(|_| drop(waiting))),
+        Err(error) => failed(error),
+    }
+}
+
+/// A poll counts against a limit until what this returns is dropped.
+fn admit_call(call: &mut Call) -> Result<Option<limiter::Poll>, Error> {
     let namespace = call.about.namespace().unwrap_or_default();
-    let _waiting = call.state.limiter.admit(&call.backend().dynamic(), call.name, namespace)?;
+    let waiting = call.state.limiter.admit(&call.backend().dynamic(), call.name, namespace)?;
     room::admit(call.name, call.backend())?;
     if let Some(refusal) = call.client.refusal.take() {
         return Err(*refusal);
     }
     upgrade::admit(call.name, call.backend())?;
-    handler(call, scope, request).await
+    Ok(waiting)
+}
+
+pub(crate) fn failed(error: Error) -> Answering {
+    Box::pin(ready(Err(error)))
 }
 
 /// Every request with a namespace passes here first, whatever else is wrong with it.

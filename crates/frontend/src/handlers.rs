@@ -22,7 +22,7 @@ mod workflows;
 
 pub(crate) use follow::follows_next_run;
 
-use crate::call::{Handler, boxed, run};
+use crate::call::{Handler, run};
 
 /// One arm per handler: the name of the RPC and the function that serves it.
 macro_rules! table {
@@ -30,7 +30,7 @@ macro_rules! table {
         /// The handler of the RPC with this name. Names are unique over all services.
         pub(crate) fn find(name: &str) -> Option<Handler> {
             let handler: Handler = match name {
-                $($name => |call, body| boxed(|| run(call, body, $handler)),)*
+                $($name => |call, body| run(call, body, $handler),)*
                 _ => return None,
             };
             Some(handler)

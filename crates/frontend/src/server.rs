@@ -22,14 +22,17 @@ pub struct ServeError(#[from] io::Error);
 
 /// Where the tasks of one `serve` live: all end before it returns.
 #[derive(Clone)]
-pub(crate) struct Tasks {
+pub(crate) struct Tasks(Arc<Tracked>);
+
+/// Behind one pointer: each call has a clone, and that of a token takes a lock.
+struct Tracked {
     tracker: TaskTracker,
     abort: CancellationToken,
 }
 
 impl Tasks {
     pub(crate) fn spawn(&self, task: impl Future<Output: Send> + Send + 'static) {
-        self.tracker.spawn(self.abort.clone().run_until_cancelled_owned(task));
+        self.0.tracker.spawn(self.0.abort.clone().run_until_cancelled_owned(task));
     }
 }
 
@@ -42,7 +45,7 @@ pub(crate) async fn serve(
     let address = listener.local_addr()?;
     tracing::info!(%address, "serving gRPC");
     let config = service.config().clone();
-    let tasks = Tasks { tracker: TaskTracker::new(), abort: CancellationToken::new() };
+    let tasks = Tasks(Arc::new(Tracked { tracker: TaskTracker::new(), abort: CancellationToken::new() }));
     let slots = Arc::new(Semaphore::new(config.connections_max));
     loop {
         let accepted = tokio::select! {
@@ -70,11 +73,11 @@ pub(crate) async fn serve(
     drop(listener);
     // Parked polls would last longer than anybody wants to wait.
     service.drain().await;
-    tasks.tracker.close();
-    if tokio::time::timeout(config.shutdown_grace, tasks.tracker.wait()).await.is_err() {
+    tasks.0.tracker.close();
+    if tokio::time::timeout(config.shutdown_grace, tasks.0.tracker.wait()).await.is_err() {
         tracing::info!("calls are still running, they are cut off");
-        tasks.abort.cancel();
-        tasks.tracker.wait().await;
+        tasks.0.abort.cancel();
+        tasks.0.tracker.wait().await;
     }
     Ok(())
 }

@@ -1,6 +1,5 @@
 //! [`Service`]: one table from paths to handlers, reached over HTTP/2 or in process.
 
-use std::future::ready;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
@@ -16,7 +15,7 @@ use tonic::Status;
 use traces::{Choice, Span};
 
 use crate::about::About;
-use crate::call::{Call, Handler, State};
+use crate::call::{Call, Handler, State, failed};
 use crate::client::{self, Client};
 use crate::counted::Series;
 use crate::limiter::Limiter;
@@ -196,7 +195,7 @@ impl Service {
         };
         let answer = match endpoint.handler {
             Some(handler) => handler(call, body),
-            None => Box::pin(ready(Err(endpoint.miss(operation, headers)))),
+            None => failed(endpoint.miss(operation, headers)),
         };
         async move {
             let result = timeout_at(end, answer).await.unwrap_or(Err(Error::DeadlineExceeded));

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use api::Error;
 use bytes::Bytes;
+use futures_util::FutureExt as _;
 use h2::server::SendResponse;
 use h2::{Reason, RecvStream, SendStream};
 use http::{HeaderMap, Method, Request, Response, StatusCode};
@@ -90,10 +91,15 @@ async fn unary(service: Service, tasks: Tasks, route: Route, request: (HeaderMap
 async fn read(service: &Service, route: Route, (headers, body): (HeaderMap, RequestBody)) -> Result<Arrived, Status> {
     let (timeout, encoding) = (grpc::timeout(&headers)?, Encoding::of_request(&headers)?);
     let config = service.config();
-    let request = grpc::read(body, config.limits.request_bytes_max);
-    // A request that trickles in must not hold its stream for ever.
-    let request = tokio::time::timeout(timeout.unwrap_or(config.call_timeout_max), request).await;
-    let request = request.unwrap_or_else(|_| Err(Error::DeadlineExceeded.into()))?;
+    let mut request = pin!(grpc::read(body, config.limits.request_bytes_max));
+    let request = match request.as_mut().now_or_never() {
+        Some(request) => request?,
+        // One that trickles in must not hold its stream for ever. The others need no timer.
+        None => {
+            let request = tokio::time::timeout(timeout.unwrap_or(config.call_timeout_max), request).await;
+            request.unwrap_or_else(|_| Err(Error::DeadlineExceeded.into()))?
+        }
+    };
     Ok(Arrived { route, headers, timeout, encoding, request })
 }
 
