@@ -30,6 +30,33 @@ pub enum Poll {
     Activity(Arc<PollActivityTaskQueueRequest>),
 }
 
+impl Poll {
+    #[must_use]
+    pub fn identity(&self) -> &str {
+        match self {
+            Self::Workflow(poll) => &poll.identity,
+            Self::Activity(poll) => &poll.identity,
+        }
+    }
+
+    #[must_use]
+    pub fn worker_instance_key(&self) -> &str {
+        match self {
+            Self::Workflow(poll) => &poll.worker_instance_key,
+            Self::Activity(poll) => &poll.worker_instance_key,
+        }
+    }
+
+    /// Tasks per second that the worker wants for the whole queue.
+    #[must_use]
+    pub fn rate(&self) -> Option<f64> {
+        match self {
+            Self::Workflow(_) => None,
+            Self::Activity(poll) => poll.task_queue_metadata.as_ref()?.max_tasks_per_second,
+        }
+    }
+}
+
 /// A parked poller, taken out of its queue for one task that is being committed.
 /// Dropping it puts the poller back.
 pub struct Reservation {

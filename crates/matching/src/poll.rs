@@ -14,7 +14,7 @@ use api::internal::{
 };
 use base::cell_of;
 use bytes::Bytes;
-use cluster::FusedTask;
+use cluster::{FusedTask, Poll};
 use prost::Message;
 use temporalio_protos::temporal::api::taskqueue::v1::PollerScalingDecision;
 use temporalio_protos::temporal::api::workflowservice::v1::{
@@ -29,18 +29,19 @@ use crate::key::Key;
 use crate::matcher::{Input, PollerId, Rank};
 use crate::parting::Serving;
 use crate::query::query_answer;
-use crate::state::{Ask, Delivery, Held, Limits, Start, Waiter, Work, exhausted};
+use crate::state::{Delivery, Held, Limits, Start, Waiter, Work, exhausted};
+use crate::statistics::Seen;
 use crate::{Config, Handle};
 
 /// Who polls where.
-pub(crate) struct Poll {
+pub(crate) struct Polling {
     pub(crate) partition: PartitionKey,
     /// The same, for maps.
     pub(crate) key: Key,
     pub(crate) namespace: String,
     /// What its frontend calls it; 0 when it has no name.
     pub(crate) id: u64,
-    pub(crate) ask: Ask,
+    pub(crate) ask: Poll,
 }
 
 /// A poll's place in its queue. Dropping it gives everything back.
@@ -48,7 +49,7 @@ struct Ticket<'a> {
     handle: &'a Handle,
     key: &'a Key,
     poll_id: u64,
-    ask: &'a Ask,
+    ask: &'a Poll,
     poller: PollerId,
     /// The poll's end in the matcher's time.
     end: Duration,
@@ -74,7 +75,7 @@ enum Started {
 
 impl Handle {
     /// The encoded public poll response; empty when no task came in time.
-    pub(crate) async fn poll(&self, poll: &Poll, deadline: Instant) -> Result<Bytes, Error> {
+    pub(crate) async fn poll(&self, poll: &Polling, deadline: Instant) -> Result<Bytes, Error> {
         let answer = self.await_task(poll, deadline).await?;
         while answer.is_empty()
             && let Some(wait) = self.tasks_before(&poll.key, &poll.ask)
@@ -86,17 +87,17 @@ impl Handle {
     }
 
     /// How long an empty answer has to wait for the last tasks of a worker that goes away.
-    fn tasks_before(&self, key: &Key, ask: &Ask) -> Option<Duration> {
+    fn tasks_before(&self, key: &Key, ask: &Poll) -> Option<Duration> {
         let (worker, now) = (ask.worker_instance_key(), self.now());
         let state = self.lock();
-        if !matches!(ask, Ask::Activity(_)) || !state.worker_is_gone(worker, now) {
+        if !matches!(ask, Poll::Activity(_)) || !state.worker_is_gone(worker, now) {
             return None;
         }
         state.partitions.get(key)?.served.wait(worker, now)
     }
 
-    async fn await_task(&self, poll: &Poll, deadline: Instant) -> Result<Bytes, Error> {
-        let Poll { partition, key, namespace, .. } = poll;
+    async fn await_task(&self, poll: &Polling, deadline: Instant) -> Result<Bytes, Error> {
+        let Polling { partition, key, namespace, .. } = poll;
         let config = &self.inner.config;
         let arrived = Instant::now();
         let last = deadline.checked_sub(config.long_poll_margin).unwrap_or(arrived);
@@ -156,11 +157,11 @@ impl Handle {
     }
 
     /// Parks a new poll; `None` when its worker has announced its shutdown.
-    fn enter<'a>(&'a self, poll: &'a Poll, wait: Duration) -> Result<Option<Ticket<'a>>, Error> {
-        let Poll { key, namespace, ask, .. } = poll;
+    fn enter<'a>(&'a self, poll: &'a Polling, wait: Duration) -> Result<Option<Ticket<'a>>, Error> {
+        let Polling { key, namespace, ask, .. } = poll;
         let now = self.now();
         let config = &self.inner.config;
-        let seen = ask.seen(self.inner.clock.now());
+        let seen = Seen::of(ask, self.inner.clock.now());
         let mut state = self.lock();
         if state.draining {
             return Err(Error::Unavailable("the node is shutting down".to_owned()));
@@ -202,7 +203,7 @@ impl Handle {
 
     async fn start(
         &self,
-        ask: &Ask,
+        ask: &Poll,
         start: &Start,
         namespace: &str,
         deadline: Instant,
@@ -312,11 +313,11 @@ impl Ticket<'_> {
     fn with_decision(&self, answer: &Bytes, poll_request_delta_suggestion: i32) -> Bytes {
         let decision = Some(PollerScalingDecision { poll_request_delta_suggestion });
         let tail = match self.ask {
-            Ask::Workflow(_) => {
+            Poll::Workflow(_) => {
                 PollWorkflowTaskQueueResponse { poller_scaling_decision: decision, ..Default::default() }
                     .encode_to_vec()
             }
-            Ask::Activity(_) => {
+            Poll::Activity(_) => {
                 PollActivityTaskQueueResponse { poller_scaling_decision: decision, ..Default::default() }
                     .encode_to_vec()
             }
@@ -366,15 +367,15 @@ impl Drop for Ticket<'_> {
     }
 }
 
-fn start_request(ask: &Ask, start: &Start, namespace: &str) -> Box<HistoryRequest> {
+fn start_request(ask: &Poll, start: &Start, namespace: &str) -> Box<HistoryRequest> {
     let (task, request_id) = (Some(start.task.clone()), start.request_id.clone().unwrap_or_default());
     let request = match ask {
-        Ask::Workflow(poll) => history_request::Request::StartWorkflowTask(StartWorkflowTask {
+        Poll::Workflow(poll) => history_request::Request::StartWorkflowTask(StartWorkflowTask {
             task,
             request_id,
             poll: Some((**poll).clone()),
         }),
-        Ask::Activity(poll) => history_request::Request::StartActivityTask(StartActivityTask {
+        Poll::Activity(poll) => history_request::Request::StartActivityTask(StartActivityTask {
             task,
             request_id,
             poll: Some((**poll).clone()),

@@ -16,7 +16,7 @@ use api::internal::{
 use async_trait::async_trait;
 use base::{Clock, Entropy, NodeId, Timestamp, cell_of};
 use bytes::Bytes;
-use cluster::{FusedTask, MatchingService, Reservation};
+use cluster::{FusedTask, MatchingService, Poll, Reservation};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use prost::Message;
 use tokio::sync::{Notify, mpsc};
@@ -27,9 +27,9 @@ use tracing::{debug, warn};
 use crate::count;
 use crate::key::Key;
 use crate::matcher::{Input, Place, PollerId, Rank};
-use crate::poll::Poll;
+use crate::poll::Polling;
 use crate::registry::{Bounds, Registry};
-use crate::state::{Ask, Effects, GoneWorker, Host, Limits, State, Step, start_task};
+use crate::state::{Effects, GoneWorker, Host, Limits, State, Step, start_task};
 use crate::statistics::Backlog;
 use crate::{Config, Upstream};
 
@@ -181,7 +181,7 @@ impl MatchingService for Handle {
 /// What is left of a request when all is done that needs no waiting. Small: a parked poll has room for it.
 enum Taken {
     Done(Response),
-    Poll(Box<Poll>),
+    Poll(Box<Polling>),
     Query(Box<(Key, String, DispatchQuery)>),
 }
 
@@ -190,8 +190,8 @@ impl Handle {
         let MatchingRequest { namespace_id, namespace, partition, poll_id, request } = request;
         let partition = || partition.ok_or_else(|| defect("a request without a partition"));
         let ask = match request.ok_or_else(|| defect("an empty request"))? {
-            Request::PollWorkflow(poll) => Ask::Workflow(Arc::new(poll)),
-            Request::PollActivity(poll) => Ask::Activity(Arc::new(poll)),
+            Request::PollWorkflow(poll) => Poll::Workflow(Arc::new(poll)),
+            Request::PollActivity(poll) => Poll::Activity(Arc::new(poll)),
             Request::DispatchQuery(query) => {
                 return Ok(Taken::Query(Box::new((partition()?.into(), namespace, query))));
             }
@@ -217,7 +217,7 @@ impl Handle {
         };
         let partition = partition()?;
         let key = partition.clone().into();
-        Ok(Taken::Poll(Box::new(Poll { partition, key, namespace, id: poll_id, ask })))
+        Ok(Taken::Poll(Box::new(Polling { partition, key, namespace, id: poll_id, ask })))
     }
 
     /// The matcher's time.

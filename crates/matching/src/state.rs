@@ -4,7 +4,6 @@
 //! [`Effects`]. Nothing here waits.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::Arc;
 use std::time::Duration;
 
 use api::Error;
@@ -13,9 +12,7 @@ use base::Timestamp;
 use bytes::Bytes;
 use cluster::{FusedTask, Poll, Reservation};
 use temporalio_protos::temporal::api::enums::v1::{ResourceExhaustedCause, ResourceExhaustedScope};
-use temporalio_protos::temporal::api::workflowservice::v1::{
-    PollActivityTaskQueueRequest, PollWorkflowTaskQueueRequest, RespondQueryTaskCompletedRequest,
-};
+use temporalio_protos::temporal::api::workflowservice::v1::RespondQueryTaskCompletedRequest;
 use tokio::sync::oneshot;
 
 use crate::Config;
@@ -23,7 +20,7 @@ use crate::key::Key;
 use crate::limiter::{Limiter, effective};
 use crate::matcher::{Input, Output, Partition, Place, Rank, Settings, Task};
 use crate::parting::{Served, Serving};
-use crate::statistics::{Backlog, Backlogs, Rates, Seen, UNLIMITED_RATE, Workers};
+use crate::statistics::{Backlog, Backlogs, Rates, Workers};
 
 /// As in the official server, for each of a queue's pollers.
 const SCALING_DECISIONS_PER_SECOND: f64 = 10.0;
@@ -87,69 +84,13 @@ pub(crate) fn start_task(place: Place, task: TaskRef, request_id: Option<String>
 pub(crate) type Held = Task<TaskKey, Work>;
 pub(crate) type Step = Input<Waiter, TaskKey, Work>;
 
-/// Who polls, in the caller's own words.
-#[derive(Clone, Debug)]
-pub(crate) enum Ask {
-    Workflow(Arc<PollWorkflowTaskQueueRequest>),
-    Activity(Arc<PollActivityTaskQueueRequest>),
-}
-
-impl Ask {
-    fn to_poll(&self) -> Poll {
-        match self {
-            Self::Workflow(poll) => Poll::Workflow(Arc::clone(poll)),
-            Self::Activity(poll) => Poll::Activity(Arc::clone(poll)),
-        }
-    }
-
-    pub(crate) fn worker_instance_key(&self) -> &str {
-        match self {
-            Self::Workflow(poll) => &poll.worker_instance_key,
-            Self::Activity(poll) => &poll.worker_instance_key,
-        }
-    }
-
-    /// The rate that the worker wants for the whole queue.
-    pub(crate) fn rate(&self) -> Option<f64> {
-        match self {
-            Self::Workflow(_) => None,
-            Self::Activity(poll) => poll.task_queue_metadata.as_ref()?.max_tasks_per_second,
-        }
-    }
-
-    pub(crate) fn identity(&self) -> &str {
-        match self {
-            Self::Workflow(poll) => &poll.identity,
-            Self::Activity(poll) => &poll.identity,
-        }
-    }
-
-    #[expect(deprecated, reason = "older workers tell their version in the old field")]
-    pub(crate) fn seen(&self, now: Timestamp) -> Seen {
-        match self {
-            Self::Workflow(poll) => Seen {
-                last_access: now,
-                rate_per_second: UNLIMITED_RATE,
-                capabilities: poll.worker_version_capabilities.clone(),
-                deployment_options: poll.deployment_options.clone(),
-            },
-            Self::Activity(poll) => Seen {
-                last_access: now,
-                rate_per_second: self.rate().unwrap_or(UNLIMITED_RATE),
-                capabilities: poll.worker_version_capabilities.clone(),
-                deployment_options: poll.deployment_options.clone(),
-            },
-        }
-    }
-}
-
 /// A parked poll's end of the line.
 #[derive(Debug)]
 pub(crate) struct Waiter {
     /// What its frontend calls it; 0 when it has no name.
     pub poll_id: u64,
     pub deliver: oneshot::Sender<Delivery>,
-    pub ask: Ask,
+    pub ask: Poll,
 }
 
 /// What a parked poll is told.
@@ -237,13 +178,12 @@ impl Slot {
                 }
             }
             Output::Reserved { payload, .. } => {
-                let poll = payload.ask.to_poll();
                 let (deliver, answer) = oneshot::channel();
                 let serving = self.begin_serving(&payload.ask, now);
                 if payload.deliver.send(Delivery::Reserved(answer, serving)).is_err() {
                     return Some(Input::Reserve);
                 }
-                effects.reserved = Some(Reservation { poll, deliver });
+                effects.reserved = Some(Reservation { poll: payload.ask, deliver });
                 None
             }
             Output::End { payload, .. } => {
@@ -282,10 +222,10 @@ impl Slot {
     }
 
     /// Only activities are lost with a worker that goes away.
-    fn begin_serving(&mut self, ask: &Ask, now: Duration) -> Option<Serving> {
+    fn begin_serving(&mut self, ask: &Poll, now: Duration) -> Option<Serving> {
         match ask {
-            Ask::Activity(poll) => Some(self.served.begin(&poll.worker_instance_key, now)),
-            Ask::Workflow(_) => None,
+            Poll::Activity(poll) => Some(self.served.begin(&poll.worker_instance_key, now)),
+            Poll::Workflow(_) => None,
         }
     }
 

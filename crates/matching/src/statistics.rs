@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use base::Timestamp;
+use cluster::Poll;
 use temporalio_protos::temporal::api::common::v1::WorkerVersionCapabilities;
 use temporalio_protos::temporal::api::deployment::v1::WorkerDeploymentOptions;
 use temporalio_protos::temporal::api::taskqueue::v1::PollerInfo;
@@ -105,6 +106,22 @@ pub(crate) struct Seen {
     pub rate_per_second: f64,
     pub capabilities: Option<WorkerVersionCapabilities>,
     pub deployment_options: Option<WorkerDeploymentOptions>,
+}
+
+impl Seen {
+    #[expect(deprecated, reason = "older workers tell their version in the old field")]
+    pub(crate) fn of(poll: &Poll, now: Timestamp) -> Self {
+        let (capabilities, deployment_options) = match poll {
+            Poll::Workflow(poll) => (poll.worker_version_capabilities.clone(), poll.deployment_options.clone()),
+            Poll::Activity(poll) => (poll.worker_version_capabilities.clone(), poll.deployment_options.clone()),
+        };
+        Self {
+            last_access: now,
+            rate_per_second: poll.rate().unwrap_or(UNLIMITED_RATE),
+            capabilities,
+            deployment_options,
+        }
+    }
 }
 
 /// The workers that polled lately, by identity.
