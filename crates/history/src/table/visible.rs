@@ -13,7 +13,7 @@ use storage::Kv;
 use temporalio_protos::temporal::api::common::v1::WorkflowExecution;
 use temporalio_protos::temporal::api::workflow::v1::WorkflowExecutionInfo;
 
-use super::key::{Table, after_prefix, header, put_id, run_prefix, split, take_id, take_run};
+use super::key::{Table, after_prefix, header, put_id, run_prefix, split, take_id};
 use super::scan::CellScan;
 use crate::run::{RunKey, WorkflowKey};
 
@@ -47,9 +47,15 @@ fn known_from_key(run: &RunKey) -> WorkflowExecutionInfo {
 
 /// The run that a row is of.
 pub(crate) fn decode(key: &[u8]) -> Option<RunKey> {
+    let (cell, VisibleRun { namespace_id, workflow_id, run_id }) = ids_of(key)?;
+    let workflow = WorkflowKey { cell, namespace_id: namespace_id.into(), workflow_id: workflow_id.into() };
+    Some(RunKey::new(workflow, run_id.into()))
+}
+
+fn ids_of(key: &[u8]) -> Option<(Cell, VisibleRun)> {
     let (cell, mut rest) = split(key, Table::Visible)?;
-    let run = take_run(cell, &mut rest)?;
-    rest.is_empty().then_some(run)
+    let [namespace_id, workflow_id, run_id] = [take_id(&mut rest)?, take_id(&mut rest)?, take_id(&mut rest)?];
+    rest.is_empty().then_some((cell, VisibleRun { namespace_id, workflow_id, run_id }))
 }
 
 /// The rows of a namespace in one cell: from, and up to but without.
@@ -105,9 +111,7 @@ impl VisibleRows {
 
     #[must_use]
     pub fn run(key: &[u8]) -> Option<VisibleRun> {
-        let (_, mut rest) = split(key, Table::Visible)?;
-        let [namespace_id, workflow_id, run_id] = [take_id(&mut rest)?, take_id(&mut rest)?, take_id(&mut rest)?];
-        rest.is_empty().then_some(VisibleRun { namespace_id, workflow_id, run_id })
+        ids_of(key).map(|(_, run)| run)
     }
 
     #[must_use]
