@@ -178,9 +178,11 @@ impl Kv for LsmKv {
             Op::Delete { key } => Some(KeyHash::of(key)),
             Op::Put { .. } | Op::DeleteRange { .. } => None,
         });
+        let deleted: Vec<_> = deleted.collect();
         let unflushed = {
             let mut state = shared.write();
-            state.version.prefetch(deleted);
+            state.version.files.iter().for_each(|file| file.prefetch(&deleted));
+            let mut deleted = deleted.iter();
             for op in &batch.ops {
                 if let Op::DeleteRange { start, end } = op
                     && start < end
@@ -192,8 +194,10 @@ impl Kv for LsmKv {
                 let State { active, version } = &mut *state;
                 match op {
                     Op::Put { key, value } => active.put(key, value),
-                    Op::Delete { key } if version.may_hold(key) => active.delete(key),
-                    Op::Delete { key } => active.forget(key),
+                    Op::Delete { key } => {
+                        let hash = *deleted.next().expect("one for each deletion");
+                        if version.may_hold(key, hash) { active.delete(key) } else { active.forget(key) }
+                    }
                     Op::DeleteRange { start, end } if start < end => {
                         active.delete_range(start, end, !version.is_empty());
                     }
@@ -269,14 +273,7 @@ impl Version {
         self.sealed.iter().map(|table| table.bytes()).sum()
     }
 
-    /// What [`Version::may_hold`] is going to look at for these keys.
-    fn prefetch(&self, keys: impl Iterator<Item = KeyHash>) {
-        let keys: Vec<_> = keys.collect();
-        self.files.iter().for_each(|file| file.prefetch(&keys));
-    }
-
-    fn may_hold(&self, key: &[u8]) -> bool {
-        let hash = KeyHash::of(key);
+    fn may_hold(&self, key: &[u8], hash: KeyHash) -> bool {
         let is_sealed = self.sealed.iter().any(|table| table.rows().get(key).is_some());
         is_sealed || self.files.iter().any(|file| file.may_hold(hash))
     }
