@@ -26,6 +26,7 @@ mod select;
 mod view;
 
 mod build;
+mod demand;
 mod feed;
 mod upkeep;
 
@@ -43,6 +44,7 @@ pub(crate) use self::shelf::ShelfError;
 pub(crate) use self::view::{Found, View};
 
 use self::build::Building;
+use self::demand::Demand;
 use self::part::Part;
 use self::recent::RecentRow;
 use self::runs::RunName;
@@ -89,6 +91,7 @@ struct State {
     next_segment: u64,
     /// None: complete.
     building: Option<Building>,
+    demand: Demand,
 }
 
 /// The executions of one namespace.
@@ -188,10 +191,11 @@ impl Index {
 
     /// None: the index is not complete yet.
     pub(crate) fn view(&self, namespace_id: &str) -> Option<View> {
-        let state = self.settled();
+        let mut state = self.settled();
         if state.building.is_some() {
             return None;
         }
+        state.demand.note_list();
         let (shelf, rows) = (Arc::clone(&self.inner.shelf), Arc::clone(&self.inner.rows));
         let Some(space) = state.spaces.get(namespace_id) else {
             return Some(View { shelf, rows, head: Vec::new(), parts: Vec::new() });
@@ -285,6 +289,7 @@ impl State {
             space.outdate_run(RunName::of(&run.workflow_id, &run.run_id));
         }
         self.settle_note(before);
+        self.demand.note_row();
         *self.noted.entry(noted).or_default() += 1;
     }
 

@@ -1,4 +1,4 @@
-//! A row that has changed lately. It stays as the store has it until a list looks at it: most are replaced before, or go
+//! A row that has changed lately. It stays as the store has it until a list looks at it, or is likely to: most are replaced before, or go
 //! into a segment unseen, and a decoded one is a dozen allocations that are cold by then.
 
 use std::borrow::Cow;
@@ -41,6 +41,10 @@ impl RecentRow {
 
     fn without_bytes(document: Option<Document>) -> Self {
         Self { stored: Box::default(), key_bytes: 0, document: document.map(Box::new).into() }
+    }
+
+    pub(super) fn is_decoded(&self) -> bool {
+        self.document.get().is_some()
     }
 
     /// Kept for the next list.

@@ -348,9 +348,13 @@ struct Small {
 
 impl Small {
     fn new() -> Self {
+        Self::with_heads(4)
+    }
+
+    fn with_heads(head_rows: usize) -> Self {
         let memory = Arc::new(MemoryKv::new());
         let rows = Stored::in_store(&memory);
-        let index = Index::with_heads(memory, Arc::clone(&rows) as _, 4, 1 << 20).expect("memory gives it");
+        let index = Index::with_heads(memory, Arc::clone(&rows) as _, head_rows, 1 << 20).expect("memory gives it");
         let small = Self { rows, index };
         small.catch_up();
         small
@@ -391,9 +395,28 @@ async fn a_row_is_decoded_once_and_not_before_somebody_looks() {
     [0, 1, 0, 1, 0].into_iter().for_each(|number| small.put(number, true));
     assert_eq!(small.decoded(), 0);
     assert_eq!((small.count().await, small.count().await, small.decoded()), (2, 2, 2));
-    [2, 2, 3].into_iter().for_each(|number| small.put(number, true));
+    [2, 3].into_iter().for_each(|number| small.put(number, true));
     assert!(small.index.size_bytes() > 0, "the head is a segment now");
     assert_eq!((small.count().await, small.decoded()), (4, 4));
+}
+
+#[tokio::test]
+async fn rows_that_rest_or_are_being_listed_are_decoded_ahead() {
+    let small = Small::with_heads(100);
+    (0..3).for_each(|number| small.put(number, true));
+    assert_eq!(small.decoded(), 0);
+    small.catch_up();
+    assert_eq!((small.decoded(), small.count().await, small.decoded()), (3, 3, 3));
+    small.put(3, true);
+    assert_eq!((small.decoded(), small.count().await, small.decoded()), (4, 4, 4));
+}
+
+#[tokio::test]
+async fn a_large_head_is_looked_at_in_pieces() {
+    let small = Small::with_heads(HEAD_ROWS);
+    (0..2500).for_each(|number| small.put(number, true));
+    assert_eq!(small.index.view("one").expect("it is complete").pieces(), 3);
+    assert_eq!(small.count().await, 2500);
 }
 
 #[test]

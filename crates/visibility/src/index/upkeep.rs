@@ -72,7 +72,25 @@ impl Index {
         if self.has_to_begin() {
             return self.build();
         }
-        Ok(self.seal()? || self.merge(retired)? || self.tidy()? || self.build()?)
+        let has_worked = self.seal()? || self.merge(retired)? || self.tidy()? || self.build()?;
+        if !has_worked {
+            self.decode_heads();
+        }
+        Ok(has_worked)
+    }
+
+    /// So that a list does not have to. A pause follows.
+    fn decode_heads(&self) {
+        let mut state = self.settled();
+        if !state.demand.look() {
+            return;
+        }
+        let rows = state.spaces.values().flat_map(|space| space.head.values()).map(|recent| &recent.row);
+        let rows: Vec<_> = rows.filter(|row| !row.is_decoded()).map(Arc::clone).collect();
+        drop(state);
+        for row in rows {
+            row.document(&*self.inner.rows);
+        }
     }
 
     /// Makes a segment of the largest head, if there are too many rows in heads.

@@ -18,6 +18,9 @@ use crate::query::Query;
 use crate::rows::Rows;
 use crate::value::Value;
 
+/// Of the head. Decoding so many takes as long as a list should.
+const PIECE_ROWS: usize = 1024;
+
 /// See the module.
 pub(crate) struct View {
     pub(super) shelf: Arc<Shelf>,
@@ -69,9 +72,13 @@ fn first_behind(segment: &Segment, names: &mut Names<'_>, place: &Place) -> Resu
 }
 
 impl View {
-    /// The head, and each segment.
+    /// Those of the head, and each segment.
     pub(crate) fn pieces(&self) -> usize {
-        self.parts.len() + 1
+        self.head_pieces() + self.parts.len()
+    }
+
+    fn head_pieces(&self) -> usize {
+        self.head.len().div_ceil(PIECE_ROWS)
     }
 
     /// Offers the page what one piece has for it. The newest pieces come first: once they have filled the
@@ -84,8 +91,9 @@ impl View {
         page: &mut Ranking<'_, Found>,
     ) -> Result<(), ShelfError> {
         page.settle();
-        let Some(part) = piece.checked_sub(1).map(|index| &self.parts[self.parts.len() - 1 - index]) else {
-            for document in self.matching_head(query, cells) {
+        let Some(part) = piece.checked_sub(self.head_pieces()).map(|index| &self.parts[self.parts.len() - 1 - index])
+        else {
+            for document in self.matching_head(piece, query, cells) {
                 let keys: Vec<Option<Value>> = query.order_by.iter().map(|(field, _)| document.value(field)).collect();
                 if page.is_full_before(&keys, document.close_nanos(), document.start_nanos()) {
                     continue;
@@ -139,8 +147,8 @@ impl View {
         cells: &[CellRange],
         counts: &mut Counts<'_>,
     ) -> Result<(), ShelfError> {
-        let Some(part) = piece.checked_sub(1).map(|index| &self.parts[index]) else {
-            for document in self.matching_head(query, cells) {
+        let Some(part) = piece.checked_sub(self.head_pieces()).map(|index| &self.parts[index]) else {
+            for document in self.matching_head(piece, query, cells) {
                 counts.add(query.group_by.as_ref().and_then(|field| document.value(field)), 1);
             }
             return Ok(());
@@ -171,8 +179,9 @@ impl View {
         })
     }
 
-    fn matching_head(&self, query: &Query, cells: &[CellRange]) -> impl Iterator<Item = &Document> {
-        let asked = self.head.iter().filter(|(cell, _)| cells.iter().any(|range| range.contains(*cell)));
+    fn matching_head(&self, piece: usize, query: &Query, cells: &[CellRange]) -> impl Iterator<Item = &Document> {
+        let rows = self.head[piece * PIECE_ROWS..].iter().take(PIECE_ROWS);
+        let asked = rows.filter(|(cell, _)| cells.iter().any(|range| range.contains(*cell)));
         asked.filter_map(|(_, row)| row.document(&*self.rows)).filter(|document| query.filter.matches(document))
     }
 }
