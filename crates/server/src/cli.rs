@@ -8,7 +8,8 @@ use anyhow::Context as _;
 use clap::{Args, CommandFactory as _, Parser, Subcommand, ValueEnum};
 
 use crate::{
-    about, bench, cluster_dev, config, demo, drill, exit, operators, output, recover, run, start_dev, telemetry,
+    about, bench, cluster_dev, config, demo, drill, exit, operators, output, recover, run, runtime, start_dev,
+    telemetry,
 };
 
 #[derive(Parser)]
@@ -272,24 +273,13 @@ enum Shard {
     Of(operators::OfArgs),
 }
 
-fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
-    /// Tasks that a busy thread runs before it looks at sockets and timers, and before a shard that has yielded goes on.
-    /// With tokio's 61, batches are smaller and a workflow costs 4 % more; beyond this nothing is gained.
-    const EVENT_INTERVAL: u32 = 256;
-    let mut builder = tokio::runtime::Builder::new_multi_thread();
-    // A task that is woken takes its turn instead of running next. So calls that come together go through each stage
-    // together, while its code is in the processor's cache.
-    #[cfg(tokio_unstable)]
-    builder.disable_lifo_slot();
-    builder.event_interval(EVENT_INTERVAL).enable_all().build()
-}
-
 pub(crate) fn main() -> ExitCode {
     let cli = Cli::parse();
     if !matches!(cli.command, Command::Server(Server::Run(_))) {
         telemetry::init(&cli.telemetry);
     }
-    let runtime = match runtime() {
+    let runtime = if matches!(cli.command, Command::Server(_)) { runtime::of_node() } else { runtime::of_tool() };
+    let runtime = match runtime {
         Ok(runtime) => runtime,
         Err(error) => {
             output::error(&format!("cannot start the runtime: {error}"));

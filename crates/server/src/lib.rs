@@ -26,6 +26,7 @@ mod operators;
 mod output;
 mod recover;
 mod run;
+mod runtime;
 mod space;
 mod start_dev;
 mod steady;

@@ -39,8 +39,7 @@ pub(super) fn runtime(runtime: &RuntimeMetrics) {
     metrics::RUNTIME_WORKERS.set([], count(runtime.num_workers()));
     metrics::RUNTIME_TASKS.set([], count(runtime.num_alive_tasks()));
     metrics::NUM_GOROUTINES.set([], count(runtime.num_alive_tasks()));
-    let busy = (0..runtime.num_workers()).map(|worker| runtime.worker_total_busy_duration(worker).as_secs_f64());
-    metrics::RUNTIME_BUSY.set([], busy.sum());
+    metrics::RUNTIME_BUSY.set([], crate::runtime::busy().as_secs_f64());
 }
 
 pub(super) fn node(parts: &Parts) {

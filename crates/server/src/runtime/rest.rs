@@ -1,0 +1,204 @@
+//! Workers that rest while one is enough. See `docs/rfd/0020-rest.md`.
+//!
+//! Tokio wakes a parked worker for nearly every task that becomes ready. Under moderate load that one mostly finds nothing, or
+//! takes a task whose data is in the cache of another core. A worker that rests is not woken, since for tokio it runs a task.
+//!
+//! ```text
+//! out of work under moderate load ─▶ rests, and looks ─▶ the others are stuck, or the load is another ─▶ at work
+//! ```
+
+use std::cell::Cell;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use std::{io, thread};
+
+use tokio::runtime::{Builder, Runtime};
+use tokio::time::Instant;
+
+use super::load::{Limits, Load};
+
+/// Between two looks. What is ready waits for a long task up to twice as long, and once more for each further long one.
+/// With 2 ms the looks cost a part of what is saved.
+const LOOK: Duration = Duration::from_millis(5);
+
+thread_local! {
+    /// This worker has run no task since it was parked. Otherwise one that has yielded may wait for it, where no other
+    /// worker can find it.
+    static MAY_REST: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Those of one runtime.
+pub(super) struct Workers {
+    origin: Instant,
+    load: Mutex<Load>,
+    /// Held by the one that looks for all who rest.
+    looking: Mutex<()>,
+}
+
+impl Workers {
+    pub(super) fn new(limits: Limits) -> Arc<Self> {
+        Arc::new(Self { origin: Instant::now(), load: Mutex::new(Load::new(limits)), looking: Mutex::new(()) })
+    }
+
+    pub(super) fn build(self: &Arc<Self>, mut builder: Builder) -> io::Result<Runtime> {
+        let (parking, unparking) = (Arc::clone(self), Arc::clone(self));
+        builder.on_thread_park(move || parking.park());
+        builder.on_thread_unpark(move || unparking.unpark());
+        #[cfg(tokio_unstable)]
+        builder.on_after_task_poll(|_| MAY_REST.set(false));
+        let runtime = builder.build()?;
+        self.load().set_workers(u32::try_from(runtime.metrics().num_workers()).map_err(io::Error::other)?);
+        Ok(runtime)
+    }
+
+    pub(super) fn busy(&self) -> Duration {
+        self.load().busy()
+    }
+
+    fn load(&self) -> MutexGuard<'_, Load> {
+        let mut load = self.load.lock().unwrap_or_else(PoisonError::into_inner);
+        load.pass_to(self.origin.elapsed());
+        load
+    }
+
+    fn park(self: &Arc<Self>) {
+        let offers = self.load().park();
+        // Not here and now: tokio takes this worker for one that is looking for tasks, and would wake no other for them.
+        if offers && cfg!(tokio_unstable) {
+            let workers = Arc::clone(self);
+            spawn(async move {
+                if workers.takes_offer() {
+                    workers.rest();
+                }
+            });
+        }
+    }
+
+    fn unpark(&self) {
+        self.load().unpark();
+        MAY_REST.set(true);
+    }
+
+    fn takes_offer(&self) -> bool {
+        self.load().answer_offer(MAY_REST.get());
+        MAY_REST.get()
+    }
+
+    /// Blocks the worker for as long as it is not needed.
+    fn rest(&self) {
+        // Wakes another worker, for the tasks that are queued here and for the sockets and timers that this one has watched.
+        spawn(async {});
+        let _looking = self.looking.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut load = self.load();
+        while load.is_moderate() {
+            let parks = load.parks();
+            drop(load);
+            thread::sleep(LOOK);
+            load = self.load();
+            if load.is_stuck_since(parks) {
+                break;
+            }
+        }
+        load.end_rest();
+    }
+}
+
+#[expect(clippy::disallowed_methods, reason = "these belong to the runtime itself, and are over when first polled")]
+fn spawn(task: impl Future<Output = ()> + Send + 'static) {
+    tokio::spawn(task);
+}
+
+#[cfg(test)]
+#[cfg(tokio_unstable)]
+mod tests {
+    use std::sync::mpsc;
+
+    use super::*;
+
+    /// Only for a test that fails.
+    const PATIENCE: Duration = Duration::from_secs(60);
+
+    /// However busy the machine is, it is not too much.
+    fn workers(parks_min: u64) -> Arc<Workers> {
+        Workers::new(Limits { busy_percent_max: u32::MAX, parks_min, ..Limits::USUAL })
+    }
+
+    fn runtime(workers: &Arc<Workers>, threads: u32) -> Runtime {
+        let mut builder = crate::runtime::builder();
+        builder.worker_threads(threads as usize);
+        workers.build(builder).unwrap()
+    }
+
+    /// The test has the only offer, and the rest does not end for want of load.
+    fn with_offer(threads: u32) -> (Runtime, Arc<Workers>) {
+        let workers = workers(0);
+        workers.load().offer();
+        let runtime = runtime(&workers, threads);
+        until(|| workers.load().is_moderate());
+        (runtime, workers)
+    }
+
+    fn until(mut holds: impl FnMut() -> bool) {
+        let begun = Instant::now();
+        while !holds() {
+            assert!(begun.elapsed() < PATIENCE, "it does not come to that");
+            thread::yield_now();
+        }
+    }
+
+    fn until_resting(runtime: &Runtime, workers: &Workers, resting: u32) {
+        until(|| runtime.block_on(runtime.spawn(async {})).is_ok() && workers.load().resting() == resting);
+    }
+
+    #[test]
+    fn tasks_that_hold_their_threads_get_all_of_them() {
+        const THREADS: u32 = 4;
+        let workers = workers(1);
+        let runtime = runtime(&workers, THREADS);
+        until_resting(&runtime, &workers, THREADS - 1);
+        let (begun, all_begun) = mpsc::channel();
+        let mut ends = Vec::new();
+        for _ in 0..THREADS {
+            let ((end, ended), begun) = (mpsc::channel::<()>(), begun.clone());
+            ends.push(end);
+            runtime.spawn(async move { (begun.send(()), ended.recv()) });
+        }
+        (0..THREADS).for_each(|_| all_begun.recv_timeout(PATIENCE).expect("a thread for each"));
+    }
+
+    #[test]
+    fn a_worker_for_which_a_task_has_yielded_does_not_rest() {
+        let (runtime, workers) = with_offer(1);
+        let (answer, answered) = mpsc::channel();
+        runtime.spawn(async {
+            spawn(tokio::task::yield_now());
+            spawn(async move { answer.send(workers.takes_offer()).unwrap() });
+        });
+        assert_eq!(answered.recv_timeout(PATIENCE), Ok(false));
+    }
+
+    #[test]
+    fn timers_go_on_when_the_worker_that_has_watched_them_rests() {
+        let (runtime, workers) = with_offer(2);
+        let (fired, has_fired) = mpsc::channel();
+        runtime.spawn(async move {
+            tokio::time::sleep(20 * LOOK).await;
+            fired.send(())
+        });
+        runtime.spawn(async move {
+            tokio::time::sleep(10 * LOOK).await;
+            if workers.takes_offer() {
+                workers.rest();
+            }
+        });
+        assert_eq!(has_fired.recv_timeout(PATIENCE), Ok(()));
+    }
+
+    #[test]
+    fn workers_of_an_idle_node_stop_looking() {
+        let workers = workers(1);
+        let runtime = runtime(&workers, 2);
+        until_resting(&runtime, &workers, 1);
+        until(|| workers.load().resting() == 0);
+    }
+}
