@@ -19,7 +19,7 @@ from servers import DevServer, free_port
 WORKFLOWS = 200
 # The instructions are those of the build that is tested, with its assertions; a release needs half of them.
 BOUNDS = {
-    "instructions": 3_600_000,
+    "instructions": 3_500_000,
     "syncs of the log": 5,
     # A busy machine needs fewer: what is said by then goes together.
     "writes to sockets": 10,
