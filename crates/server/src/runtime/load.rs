@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
-/// What is asked of a load for it to be moderate.
+/// When workers rest.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Limits {
-    /// It is judged anew after so long.
+    /// Between two looks of one that rests. With 2 ms they cost a part of what is saved.
+    pub(super) look: Duration,
+    /// The load is judged anew after so long.
     pub(super) window: Duration,
     /// Of one thread, what all together may use.
     pub(super) busy_percent_max: u32,
@@ -14,7 +16,12 @@ pub(super) struct Limits {
 }
 
 impl Limits {
-    pub(super) const USUAL: Self = Self { window: Duration::from_millis(100), busy_percent_max: 80, parks_min: 100 };
+    pub(super) const USUAL: Self = Self {
+        look: Duration::from_millis(5),
+        window: Duration::from_millis(100),
+        busy_percent_max: 80,
+        parks_min: 100,
+    };
 }
 
 /// Totals at one time.
@@ -110,11 +117,6 @@ impl Load {
     pub(super) fn is_moderate(&self) -> bool {
         self.is_moderate
     }
-
-    /// Whether all who do not rest have been at work ever since there were so many parks.
-    pub(super) fn is_stuck_since(&self, parks: u64) -> bool {
-        self.parked == 0 && self.now.parks == parks
-    }
 }
 
 #[cfg(test)]
@@ -178,17 +180,5 @@ mod tests {
         load.answer_offer(true);
         assert_eq!(work(&mut load, (25, 75)), 0);
         assert_eq!(load.busy(), Duration::from_millis(750));
-    }
-
-    #[test]
-    fn who_has_run_out_of_work_meanwhile_is_not_stuck() {
-        let mut load = load(1);
-        assert!(!load.is_stuck_since(load.parks()));
-        load.unpark();
-        let before = load.parks();
-        assert!(load.is_stuck_since(before));
-        load.park();
-        load.unpark();
-        assert!(!load.is_stuck_since(before));
     }
 }

@@ -4,7 +4,7 @@
 //! takes a task whose data is in the cache of another core. A worker that rests is not woken, since for tokio it runs a task.
 //!
 //! ```text
-//! out of work under moderate load ─▶ rests, and looks ─▶ the others are stuck, or the load is another ─▶ at work
+//! a lull under moderate load ─▶ rests, and looks ─▶ nobody has run out of work since, or the load is another ─▶ at work
 //! ```
 
 use std::cell::Cell;
@@ -17,10 +17,6 @@ use tokio::time::Instant;
 
 use super::load::{Limits, Load};
 
-/// Between two looks. What is ready waits for a long task up to twice as long, and once more for each further long one.
-/// With 2 ms the looks cost a part of what is saved.
-const LOOK: Duration = Duration::from_millis(5);
-
 thread_local! {
     /// This worker has run no task since it was parked. Otherwise one that has yielded may wait for it, where no other
     /// worker can find it.
@@ -30,6 +26,7 @@ thread_local! {
 /// Those of one runtime.
 pub(super) struct Workers {
     origin: Instant,
+    look: Duration,
     load: Mutex<Load>,
     /// Held by the one that looks for all who rest.
     looking: Mutex<()>,
@@ -37,7 +34,8 @@ pub(super) struct Workers {
 
 impl Workers {
     pub(super) fn new(limits: Limits) -> Arc<Self> {
-        Arc::new(Self { origin: Instant::now(), load: Mutex::new(Load::new(limits)), looking: Mutex::new(()) })
+        let load = Mutex::new(Load::new(limits));
+        Arc::new(Self { origin: Instant::now(), look: limits.look, load, looking: Mutex::new(()) })
     }
 
     pub(super) fn build(self: &Arc<Self>, mut builder: Builder) -> io::Result<Runtime> {
@@ -93,9 +91,10 @@ impl Workers {
         while load.is_moderate() {
             let parks = load.parks();
             drop(load);
-            thread::sleep(LOOK);
+            thread::sleep(self.look);
             load = self.load();
-            if load.is_stuck_since(parks) {
+            // The others are stuck; or they are parked, and may have missed a task that came just as they were about to.
+            if load.parks() == parks {
                 break;
             }
         }
@@ -119,9 +118,7 @@ mod tests {
     const PATIENCE: Duration = Duration::from_secs(60);
 
     /// However busy the machine is, it is not too much.
-    fn workers(parks_min: u64) -> Arc<Workers> {
-        Workers::new(Limits { busy_percent_max: u32::MAX, parks_min, ..Limits::USUAL })
-    }
+    const ANY_BUSY: Limits = Limits { busy_percent_max: u32::MAX, ..Limits::USUAL };
 
     fn runtime(workers: &Arc<Workers>, threads: u32) -> Runtime {
         let mut builder = crate::runtime::builder();
@@ -129,9 +126,9 @@ mod tests {
         workers.build(builder).unwrap()
     }
 
-    /// The test has the only offer, and the rest does not end for want of load.
-    fn with_offer(threads: u32) -> (Runtime, Arc<Workers>) {
-        let workers = workers(0);
+    /// The test has the only offer, and the load is always moderate.
+    fn with_offer(threads: u32, look: Duration) -> (Runtime, Arc<Workers>) {
+        let workers = Workers::new(Limits { look, parks_min: 0, ..ANY_BUSY });
         workers.load().offer();
         let runtime = runtime(&workers, threads);
         until(|| workers.load().is_moderate());
@@ -153,7 +150,7 @@ mod tests {
     #[test]
     fn tasks_that_hold_their_threads_get_all_of_them() {
         const THREADS: u32 = 4;
-        let workers = workers(1);
+        let workers = Workers::new(Limits { parks_min: 0, ..ANY_BUSY });
         let runtime = runtime(&workers, THREADS);
         until_resting(&runtime, &workers, THREADS - 1);
         let (begun, all_begun) = mpsc::channel();
@@ -168,7 +165,7 @@ mod tests {
 
     #[test]
     fn a_worker_for_which_a_task_has_yielded_does_not_rest() {
-        let (runtime, workers) = with_offer(1);
+        let (runtime, workers) = with_offer(1, Limits::USUAL.look);
         let (answer, answered) = mpsc::channel();
         runtime.spawn(async {
             spawn(tokio::task::yield_now());
@@ -179,26 +176,41 @@ mod tests {
 
     #[test]
     fn timers_go_on_when_the_worker_that_has_watched_them_rests() {
-        let (runtime, workers) = with_offer(2);
+        let (runtime, workers) = with_offer(2, 2 * PATIENCE);
         let (fired, has_fired) = mpsc::channel();
         runtime.spawn(async move {
-            tokio::time::sleep(20 * LOOK).await;
+            tokio::time::sleep(Duration::from_millis(100)).await;
             fired.send(())
         });
         runtime.spawn(async move {
-            tokio::time::sleep(10 * LOOK).await;
+            tokio::time::sleep(Duration::from_millis(50)).await;
             if workers.takes_offer() {
                 workers.rest();
             }
         });
-        assert_eq!(has_fired.recv_timeout(PATIENCE), Ok(()));
+        let fired = has_fired.recv_timeout(PATIENCE);
+        runtime.shutdown_background();
+        assert_eq!(fired, Ok(()));
+    }
+
+    #[test]
+    fn silence_ends_a_rest() {
+        let (runtime, workers) = with_offer(2, Limits::USUAL.look);
+        let (ended, has_ended) = mpsc::channel();
+        runtime.spawn(async move {
+            workers.load().answer_offer(true);
+            workers.rest();
+            ended.send(())
+        });
+        assert_eq!(has_ended.recv_timeout(PATIENCE), Ok(()));
     }
 
     #[test]
     fn workers_of_an_idle_node_stop_looking() {
-        let workers = workers(1);
+        let workers = Workers::new(ANY_BUSY);
         let runtime = runtime(&workers, 2);
         until_resting(&runtime, &workers, 1);
+        until(|| !workers.load().is_moderate());
         until(|| workers.load().resting() == 0);
     }
 }
