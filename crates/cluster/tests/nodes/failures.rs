@@ -1,5 +1,7 @@
 //! A node dies or leaves: it is noticed, its groups get new leaders, and requests go on.
 
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -26,16 +28,13 @@ async fn what_a_dead_leader_did_not_answer_is_asked_of_the_next_where_that_is_ex
         Box::new(HistoryRequest { request: Some(request), ..*start(ShardId(1), &namespace) })
     };
     let named = StartWorkflowExecutionRequest { request_id: "id".to_owned(), ..Default::default() };
-    let calls = cluster.at(dead).history.calls.load(Ordering::SeqCst);
-    let ((), started, completed, refused) = tokio::join!(
-        async {
-            until("the requests to arrive", || cluster.at(dead).history.calls.load(Ordering::SeqCst) >= calls + 3)
-                .await;
-        },
-        poll_once(router.history(request("", Request::Start(Box::new(named))), deadline())),
-        poll_once(router.history(request("", Request::CompleteActivity(Default::default())), deadline())),
-        poll_once(router.history(request("refuses", Request::CompleteActivity(Default::default())), deadline())),
-    );
+    let calls = [
+        request("", Request::Start(Box::new(named))),
+        request("", Request::CompleteActivity(Default::default())),
+        request("refuses", Request::CompleteActivity(Default::default())),
+    ];
+    let calls = calls.map(|request| router.history(request, deadline()));
+    let [started, completed, refused] = unanswered_at(&cluster, dead, calls).await;
     cluster.kill(dead);
     for answered in [started.await, completed.await] {
         assert_ne!(number(&answered.unwrap().body), dead);
@@ -55,19 +54,11 @@ async fn the_others_go_on_without_a_dead_node() {
     cluster.at(asked).node.router().history(start(ShardId(1), ""), deadline()).await.unwrap();
     // One read and one write are with the leader when it dies.
     let router = cluster.at(asked).node.router();
-    let calls = cluster.at(dead).history.calls.load(Ordering::SeqCst);
-    let in_flight = tokio::join!(
-        async {
-            until("the requests to arrive", || cluster.at(dead).history.calls.load(Ordering::SeqCst) >= calls + 2)
-                .await;
-        },
-        poll_once(router.history(start(ShardId(1), "silent"), deadline())),
-        poll_once(router.history(describe(ShardId(1), "silent"), deadline())),
-    );
+    let calls = [start(ShardId(1), "silent"), describe(ShardId(1), "silent")];
+    let [write, read] = unanswered_at(&cluster, dead, calls.map(|request| router.history(request, deadline()))).await;
     let mut versions = cluster.at(asked).node.router().membership_version();
     versions.mark_unchanged();
     cluster.kill(dead);
-    let ((), write, read) = in_flight;
     let lost = write.await;
     assert!(matches!(lost, Err(Error::Unavailable(_))), "{lost:?}");
     cluster.everyone_sees(&survivors).await;
@@ -185,13 +176,18 @@ async fn a_link_that_falls_silent_is_given_up_and_made_again() {
     }
 }
 
-/// Starts a call, and returns it to be awaited later.
-async fn poll_once<F: Future>(call: F) -> std::pin::Pin<Box<F>> {
-    let mut call = Box::pin(call);
-    let pending =
-        std::future::poll_fn(|context| std::task::Poll::Ready(call.as_mut().poll(context).is_pending())).await;
-    assert!(pending);
-    call
+/// Runs the calls until the node has them all, and returns them to be awaited later. One poll is not enough for a
+/// call that has to wait for a leader or a connection.
+async fn unanswered_at<F: Future, const N: usize>(cluster: &Cluster, node: u64, calls: [F; N]) -> [Pin<Box<F>>; N] {
+    let arrived = || cluster.at(node).history.calls.load(Ordering::SeqCst);
+    let (before, mut calls) = (arrived(), calls.map(Box::pin));
+    let mut all_there = pin!(until("the requests to arrive", || arrived() >= before + N));
+    poll_fn(|context| {
+        assert!(calls.iter_mut().all(|call| call.as_mut().poll(context).is_pending()));
+        all_there.as_mut().poll(context)
+    })
+    .await;
+    calls
 }
 
 #[tokio::test]
