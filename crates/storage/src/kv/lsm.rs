@@ -16,6 +16,7 @@ mod filter;
 mod layer;
 mod manifest;
 mod memtable;
+mod page;
 mod prefetch;
 mod prefix;
 mod rows;

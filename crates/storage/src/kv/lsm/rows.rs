@@ -1,22 +1,20 @@
 //! Rows in memory, in the order of their keys.
 //!
 //! ```text
-//! first two bytes of the key ─▶ bucket: pages ─▶ page: up to 64 slots ─▶ key and value, in the arena
+//! first two bytes of the key ─▶ bucket: pages ─▶ page: up to 32 slots ─▶ key and value, in the arena
 //! ```
 //! What a write costs is the places of memory that it has to wait for. Keys begin with their cell, of which there are
-//! thousands, so that a bucket has a page or two, and the writes of one step all go to the same.
+//! thousands, so that a bucket has a few pages, and the writes of one step all go to the same bucket.
 
-use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use super::arena::{Arena, Place};
+use super::page::{Page, ROW_BYTES};
 use super::prefetch::{LINE_BYTES, prefetch};
 use crate::kv::KeyRange;
 
-const PAGE_ROWS: usize = 64;
-/// Pages are about two thirds full.
-const ROW_BYTES: usize = size_of::<Slot>() * 3 / 2;
+const PAGE_ROWS: usize = 32;
 
 /// Of one value. The processor sees by itself where a long one goes on, and the rows of a page have to fit into its cache.
 const PREFETCHED_LINES_MAX: usize = 16;
@@ -27,16 +25,17 @@ pub(super) type Row<'a> = (&'a [u8], Option<&'a [u8]>);
 #[derive(Default)]
 pub(super) struct Rows {
     /// No bucket and no page is empty.
-    buckets: BTreeMap<u16, Vec<Vec<Slot>>>,
+    buckets: BTreeMap<u16, Vec<Fenced>>,
     arena: Arena,
     len: usize,
 }
 
-#[derive(Clone, Copy)]
-struct Slot {
+/// A page, and the least key that belongs there; the first of a bucket also takes all before.
+#[derive(Default)]
+struct Fenced {
     head: u64,
-    key: Place,
-    value: Option<Place>,
+    from: Option<Place>,
+    page: Page,
 }
 
 /// A key with its first bytes as a number: many comparisons end there, without a look into the arena.
@@ -60,21 +59,17 @@ impl<'a> Key<'a> {
         (self.head >> 48) as u16
     }
 
-    fn order_of(self, slot: &Slot, arena: &Arena) -> Ordering {
-        slot.head.cmp(&self.head).then_with(|| arena.get(slot.key).cmp(self.bytes))
-    }
-
-    /// Its page, and its place there or else the one that it would have.
-    fn search(self, pages: &[Vec<Slot>], arena: &Arena) -> (usize, Result<usize, usize>) {
-        let page = pages[1..].partition_point(|page| self.order_of(&page[0], arena).is_le());
-        prefetch(pages[page].iter().step_by(LINE_BYTES / size_of::<Slot>()).map(|slot| slot.head));
-        (page, pages[page].binary_search_by(|slot| self.order_of(slot, arena)))
+    /// Where it belongs.
+    fn page(self, pages: &[Fenced], arena: &Arena) -> usize {
+        pages[1..].partition_point(|Fenced { head, from, .. }| {
+            head.cmp(&self.head).then_with(|| from.map(|from| arena.get(from)).cmp(&Some(self.bytes))).is_le()
+        })
     }
 
     /// The page and the place at which rows are cut in two, just behind the key or just before it.
-    fn cut(self, pages: &[Vec<Slot>], arena: &Arena, is_behind: bool) -> (usize, usize) {
-        let (page, found) = self.search(pages, arena);
-        (page, found.map_or_else(|at| at, |at| at + usize::from(is_behind)))
+    fn cut(self, pages: &[Fenced], arena: &Arena, is_behind: bool) -> (usize, usize) {
+        let page = self.page(pages, arena);
+        (page, pages[page].page.search(self.bytes, arena).map_or_else(|gap| gap.at, |at| at + usize::from(is_behind)))
     }
 }
 
@@ -91,37 +86,31 @@ impl Rows {
     pub(super) fn get(&self, key: &[u8]) -> Option<Row<'_>> {
         let key = Key::new(key);
         let pages = self.buckets.get(&key.bucket())?;
-        let (page, found) = key.search(pages, &self.arena);
-        Some(self.row(&pages[page][found.ok()?]))
+        let page = &pages[key.page(pages, &self.arena)].page;
+        Some(page.slots()[page.search(key.bytes, &self.arena).ok()?].row(&self.arena))
     }
 
-    pub(super) fn insert(&mut self, (key, value): Row<'_>) {
-        let (key, arena) = (Key::new(key), &mut self.arena);
-        let pages = self.buckets.entry(key.bucket()).or_insert_with(|| vec![Vec::new()]);
-        let (page, found) = key.search(pages, arena);
-        let slots = &mut pages[page];
-        match found {
-            Ok(at) => slots[at].value = value.map(|value| arena.replace(slots[at].value, value)),
-            Err(at) => {
-                let stored = arena.push(key.bytes);
-                slots.insert(at, Slot { head: key.head, key: stored, value: value.map(|value| arena.push(value)) });
-                self.len += 1;
-            }
-        }
-        if slots.len() == PAGE_ROWS {
-            let upper = slots.split_off(PAGE_ROWS / 2);
-            pages.insert(page + 1, upper);
+    pub(super) fn insert(&mut self, row: Row<'_>) {
+        let (key, arena) = (Key::new(row.0), &mut self.arena);
+        let pages = self.buckets.entry(key.bucket()).or_insert_with(|| vec![Fenced::default()]);
+        let at = key.page(pages, arena);
+        let page = &mut pages[at].page;
+        self.len += usize::from(page.insert(row, arena));
+        if page.slots().len() == PAGE_ROWS {
+            let page = page.split();
+            // Its bytes stay, should the row be removed.
+            let from = page.slots()[0].key;
+            pages.insert(at + 1, Fenced { head: Key::new(arena.get(from)).head, from: Some(from), page });
         }
     }
 
     pub(super) fn remove(&mut self, key: &[u8]) {
         let key = Key::new(key);
         let Some(pages) = self.buckets.get_mut(&key.bucket()) else { return };
-        let (page, Ok(at)) = key.search(pages, &self.arena) else { return };
-        pages[page].remove(at);
-        self.len -= 1;
-        if pages[page].is_empty() {
-            pages.remove(page);
+        let at = key.page(pages, &self.arena);
+        self.len -= usize::from(pages[at].page.remove(key.bytes, &self.arena));
+        if pages[at].page.slots().is_empty() {
+            pages.remove(at);
         }
         if pages.is_empty() {
             self.buckets.remove(&key.bucket());
@@ -137,29 +126,26 @@ impl Rows {
         let (first, last) = (key_of(start), key_of(end));
         let buckets = self.buckets.range(first.map_or(0, Key::bucket)..=last.map_or(u16::MAX, Key::bucket));
         let slots = buckets.flat_map(move |(_, pages)| {
-            let all = (pages.len() - 1, pages[pages.len() - 1].len());
+            let slots_of = |page: usize| pages[page].page.slots();
+            let all = || (pages.len() - 1, slots_of(pages.len() - 1).len());
             let from = first.map_or((0, 0), |key| key.cut(pages, &self.arena, matches!(start, Bound::Excluded(_))));
-            let until = last.map_or(all, |key| key.cut(pages, &self.arena, matches!(end, Bound::Included(_))));
+            let until = last.map_or_else(all, |key| key.cut(pages, &self.arena, matches!(end, Bound::Included(_))));
             (from.0..=until.0).flat_map(move |page| {
-                let slots = if page == until.0 { &pages[page][..until.1] } else { &pages[page][..] };
+                let slots = if page == until.0 { &slots_of(page)[..until.1] } else { slots_of(page) };
                 if page == from.0 { &slots[from.1..] } else { slots }
             })
         });
-        slots.map(|slot| self.row(slot))
+        slots.map(|slot| slot.row(&self.arena))
     }
 
     /// For who reads all of them. Their bytes lie in the order in which they came, all over the arena.
     pub(super) fn all(&self) -> impl Iterator<Item = Row<'_>> {
-        self.buckets.values().flatten().flat_map(|slots| {
-            let rows = slots.iter().map(|slot| self.row(slot));
+        self.buckets.values().flatten().flat_map(|Fenced { page, .. }| {
+            let rows = page.slots().iter().map(|slot| slot.row(&self.arena));
             let bytes = rows.clone().flat_map(|(key, value)| [key, value.unwrap_or_default()]);
             prefetch(bytes.flat_map(|bytes| bytes.iter().copied().step_by(LINE_BYTES).take(PREFETCHED_LINES_MAX)));
             rows
         })
-    }
-
-    fn row(&self, slot: &Slot) -> Row<'_> {
-        (self.arena.get(slot.key), slot.value.map(|value| self.arena.get(value)))
     }
 }
 
