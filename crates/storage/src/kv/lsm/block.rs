@@ -32,10 +32,9 @@ impl Block {
         if crc32c::crc32c(covered) != u32::from_le_bytes(*crc) {
             return None;
         }
-        let mut raw = vec![0; u32::from_le_bytes(*len) as usize];
-        let written = lz4_flex::block::decompress_into(compressed, &mut raw).ok()?;
-        let rows = places(&raw)?;
-        (written == raw.len()).then_some(Self { raw, rows })
+        let len = u32::from_le_bytes(*len) as usize;
+        let raw = lz4_flex::block::decompress(compressed, len).ok().filter(|raw| raw.len() == len)?;
+        Some(Self { rows: places(&raw)?, raw })
     }
 
     pub(super) fn len(&self) -> usize {
