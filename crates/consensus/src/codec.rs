@@ -7,11 +7,12 @@ use bytes::{Bytes, BytesMut};
 use openraft::EntryPayload;
 use openraft::entry::RaftEntry;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
-use prost::encoding::{WireType, encode_key, encode_varint, key_len};
-use prost::{Message, length_delimiter_len};
+use prost::Message;
+use prost::encoding::{DecodeContext, WireType, decode_key, encode_key, encode_varint};
 use storage::{Batch, LogEntry, Op};
 
 use crate::types::{Command, Entry, LogId, Membership, StoredMembership, TypeConfig, Vote, log_id};
+use crate::writes::{HEAD_BYTES_MAX, take_op};
 use crate::{Fence, Proposal};
 
 /// The generated messages.
@@ -56,27 +57,25 @@ impl proto::Op {
     }
 }
 
+/// `Entry.proposal`.
+const PROPOSAL: u32 = 3;
+
 /// Encodes a proposal as the log entry it will become.
-pub(crate) fn encode_proposal(proposal: &Proposal) -> Command {
+pub(crate) fn encode_proposal(proposal: Proposal) -> Command {
     encode_epoch_change(proposal, None)
 }
 
 /// The same, and a new shard epoch from here on.
-pub(crate) fn encode_epoch_change(proposal: &Proposal, next_epoch: Option<u64>) -> Command {
-    /// `Entry.proposal`.
-    const PROPOSAL: u32 = 3;
-    let Fence { term: Term(term), seq, shard_epoch } = proposal.fence;
-    let entry = proto::Entry { term, membership: None, proposal: None };
+pub(crate) fn encode_epoch_change(proposal: Proposal, next_epoch: Option<u64>) -> Command {
+    let Proposal { fence: Fence { term: Term(term), seq, shard_epoch }, writes } = proposal;
+    let mut head = Vec::with_capacity(HEAD_BYTES_MAX);
+    proto::Entry { term, membership: None, proposal: None }.encode_raw(&mut head);
     // Messages that are joined are merged.
-    let (head, ops) = (proto::Proposal { seq, shard_epoch, ops: Vec::new(), next_epoch }, proposal.writes.encoded());
-    let length = head.encoded_len() + ops.len();
-    let mut bytes = Vec::with_capacity(entry.encoded_len() + key_len(PROPOSAL) + length_delimiter_len(length) + length);
-    entry.encode_raw(&mut bytes);
-    encode_key(PROPOSAL, WireType::LengthDelimited, &mut bytes);
-    encode_varint(length as u64, &mut bytes);
-    head.encode_raw(&mut bytes);
-    bytes.extend_from_slice(ops);
-    Command { term, bytes: bytes.into() }
+    let rest = proto::Proposal { seq, shard_epoch, ops: Vec::new(), next_epoch };
+    encode_key(PROPOSAL, WireType::LengthDelimited, &mut head);
+    encode_varint((rest.encoded_len() + writes.encoded_len()) as u64, &mut head);
+    rest.encode_raw(&mut head);
+    Command { term, bytes: writes.behind(&head) }
 }
 
 /// A decoded proposal: its fence without the term, and its writes.
@@ -91,16 +90,24 @@ pub(crate) struct Decided {
 pub(crate) fn decode_proposal(command: &Command) -> Result<Decided, DecodeError> {
     /// On its way into the store a batch gets the record of what is applied, and a note of the index.
     const ADDED_OPS: usize = 2;
-    let entry = proto::Entry::decode(command.bytes.clone())?;
-    let proposal = entry.proposal.ok_or(DecodeError::Missing("proposal"))?;
-    let mut ops = Vec::with_capacity(proposal.ops.len() + ADDED_OPS);
-    ops.extend(proposal.ops.into_iter().map(proto::Op::into_op));
-    Ok(Decided {
-        seq: proposal.seq,
-        shard_epoch: proposal.shard_epoch,
-        batch: Batch { ops },
-        next_epoch: proposal.next_epoch,
-    })
+    /// To guess how many writes there are: a little less than one takes on average, and the most that is guessed.
+    const OP_BYTES: usize = 96;
+    const GUESSED_OPS_MAX: usize = 4096;
+    let encoded = proto::EntryHead::decode(command.bytes.clone())?.proposal.ok_or(DecodeError::Missing("proposal"))?;
+    let mut ops = Vec::with_capacity((encoded.len() / OP_BYTES).min(GUESSED_OPS_MAX) + ADDED_OPS);
+    let (mut proposal, mut rest) = (proto::Proposal::default(), &encoded[..]);
+    while !rest.is_empty() {
+        if let Some(op) = take_op(&encoded, &mut rest) {
+            ops.push(op);
+        } else {
+            // The numbers, and writes in another form, such as one without its empty key.
+            let (field, wire_type) = decode_key(&mut rest)?;
+            proposal.merge_field(field, wire_type, &mut rest, DecodeContext::default())?;
+            ops.extend(proposal.ops.pop().map(proto::Op::into_op));
+        }
+    }
+    let proto::Proposal { seq, shard_epoch, next_epoch, .. } = proposal;
+    Ok(Decided { seq, shard_epoch, batch: Batch { ops }, next_epoch })
 }
 
 pub(crate) fn encode_entry(entry: Entry) -> LogEntry {

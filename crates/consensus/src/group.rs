@@ -150,7 +150,7 @@ impl Group {
             }
         }
         let _awake = self.shared.sleeper.hold();
-        self.shared.pipeline.submit(&self.shared.raft, fence.seq, codec::encode_proposal(&proposal))
+        self.shared.pipeline.submit(&self.shared.raft, fence.seq, codec::encode_proposal(proposal))
     }
 
     /// The sequence number with which to go on in `term`, for a proposer that starts anew

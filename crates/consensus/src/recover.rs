@@ -141,7 +141,7 @@ pub async fn take_over(wal: &Wal, kv: &dyn Kv, remains: &Remains, takeover: Take
     let Takeover { source, survivors, term, batch } = takeover;
     assert!(survivors.contains(&source) && term > remains.seen_term, "the plan was made for this replica");
     let fence = Fence { term, seq: 1, shard_epoch: remains.shard_epoch };
-    let change = codec::encode_epoch_change(&Proposal { fence, writes: batch.into() }, Some(remains.shard_epoch + 1));
+    let change = codec::encode_epoch_change(Proposal { fence, writes: batch.into() }, Some(remains.shard_epoch + 1));
     let id = |node: NodeId| remains.ids.get(&node).copied().unwrap_or(node.0);
     let voters: BTreeSet<u64> = survivors.into_iter().map(id).collect();
     let membership = Membership::new(vec![voters.clone()], voters)

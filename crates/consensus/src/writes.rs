@@ -1,7 +1,10 @@
 //! The writes of a proposal, in the form in which they are logged and sent: the `Op` messages of
-//! `proto/perpetuo/consensus/v1`. Every row of the state comes this way, so each is copied once and allocates nothing.
+//! `proto/perpetuo/consensus/v1`. Every row of the state comes this way, so a row is written to where it stays, and allocates nothing.
 
-use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint};
+use std::mem;
+
+use bytes::{Buf, Bytes, BytesMut};
+use prost::encoding::{WireType, decode_varint, encode_key, encode_varint, encoded_len_varint};
 use storage::{Batch, Op};
 
 /// `Proposal.ops`, and the fields of one.
@@ -10,23 +13,33 @@ const KEY: u32 = 1;
 const VALUE: u32 = 2;
 const END: u32 = 3;
 
-/// What the writes of a request take, and of many.
-const EXPECTED_BYTES_MIN: usize = 2 << 10;
-const EXPECTED_BYTES_MAX: usize = 256 << 10;
+/// Left free before the first write, for what makes an entry of them: five numbers with their keys.
+pub(crate) const HEAD_BYTES_MAX: usize = 5 * (1 + 10);
+
+/// Room is made for so many proposals like the last one, within these bounds.
+const PROPOSALS_PER_BUFFER: usize = 8;
+const BUFFER_BYTES_MIN: usize = 2 << 10;
+const BUFFER_BYTES_MAX: usize = 256 << 10;
 
 /// Writes that become visible together, in order.
 #[derive(Clone, Debug, Default)]
 pub struct Writes {
-    encoded: Vec<u8>,
-    /// Room is made for so many bytes with the first write.
-    expected_bytes: usize,
+    /// Empty, or room for the head and then the writes.
+    encoded: BytesMut,
+    /// Of those that were taken last.
+    last_bytes: usize,
 }
 
 impl Writes {
-    /// None yet, but as many may come: they are not copied again and again as they grow.
+    /// All that there are. The next ones follow them in the same buffer, for as long as that has room.
     #[must_use]
-    pub fn of_like_size(&self) -> Self {
-        Self { encoded: Vec::new(), expected_bytes: 2 * self.encoded.len() }
+    pub fn take(&mut self) -> Self {
+        self.last_bytes = self.encoded.len();
+        if self.encoded.capacity() > BUFFER_BYTES_MAX {
+            // It has grown by doubling: neither the log nor the next writes are to keep what is left of it.
+            return Self { encoded: mem::take(&mut self.encoded)[..].into(), last_bytes: 0 };
+        }
+        Self { encoded: self.encoded.split(), last_bytes: 0 }
     }
 
     pub fn put(&mut self, key: &[u8], value: &[u8]) {
@@ -47,22 +60,45 @@ impl Writes {
         self.encoded.is_empty()
     }
 
-    /// A part of an encoded `Proposal`.
-    pub(crate) fn encoded(&self) -> &[u8] {
-        &self.encoded
+    /// Of them as a part of an encoded `Proposal`.
+    pub(crate) fn encoded_len(&self) -> usize {
+        self.encoded.len().saturating_sub(HEAD_BYTES_MAX)
+    }
+
+    /// `head`, and then they, which stay where they are.
+    pub(crate) fn behind(self, head: &[u8]) -> Bytes {
+        let mut bytes = self.encoded;
+        if bytes.is_empty() {
+            return Bytes::copy_from_slice(head);
+        }
+        bytes.advance(HEAD_BYTES_MAX.checked_sub(head.len()).expect("there is room for any head"));
+        bytes[..head.len()].copy_from_slice(head);
+        bytes.freeze()
     }
 
     fn push(&mut self, key: &[u8], other: Option<(u32, &[u8])>) {
-        let length = |bytes: &[u8]| 1 + encoded_len_varint(bytes.len() as u64) + bytes.len();
-        let op_bytes = length(key) + other.map_or(0, |(_, bytes)| length(bytes));
+        let length = |bytes: usize| 1 + encoded_len_varint(bytes as u64) + bytes;
+        let op_bytes = length(key.len()) + other.map_or(0, |(_, bytes)| length(bytes.len()));
+        let needed = self.encoded.len().max(HEAD_BYTES_MAX) + length(op_bytes);
+        if needed > self.encoded.capacity() {
+            self.move_to_room_for(needed);
+        }
         if self.is_empty() {
-            self.encoded.reserve(self.expected_bytes.clamp(EXPECTED_BYTES_MIN, EXPECTED_BYTES_MAX));
+            self.encoded.resize(HEAD_BYTES_MAX, 0);
         }
         self.begin(OPS, op_bytes);
         self.field(KEY, key);
         if let Some((field, bytes)) = other {
             self.field(field, bytes);
         }
+    }
+
+    /// Not by `reserve`, which goes by the size of the last buffer and not by the load.
+    fn move_to_room_for(&mut self, bytes: usize) {
+        let usual = (PROPOSALS_PER_BUFFER * self.last_bytes).clamp(BUFFER_BYTES_MIN, BUFFER_BYTES_MAX);
+        let mut buffer = BytesMut::with_capacity(usual.max(bytes + self.encoded.len()));
+        buffer.extend_from_slice(&self.encoded);
+        self.encoded = buffer;
     }
 
     fn field(&mut self, field: u32, bytes: &[u8]) {
@@ -76,6 +112,33 @@ impl Writes {
     }
 }
 
+/// The write with which `rest`, a part of `whole`, begins; if it has just the form that is made here. Otherwise nothing is taken.
+pub(crate) fn take_op(whole: &Bytes, rest: &mut &[u8]) -> Option<Op> {
+    let (mut behind, part) = (*rest, |bytes| whole.slice_ref(bytes));
+    let mut fields = take_field(&mut behind, OPS)?;
+    let key = part(take_field(&mut fields, KEY)?);
+    let op = match take_field(&mut fields, VALUE) {
+        Some(value) => Op::Put { key, value: part(value) },
+        None => match take_field(&mut fields, END) {
+            Some(end) => Op::DeleteRange { start: key, end: part(end) },
+            None => Op::Delete { key },
+        },
+    };
+    if !fields.is_empty() {
+        return None;
+    }
+    *rest = behind;
+    Some(op)
+}
+
+fn take_field<'a>(rest: &mut &'a [u8], field: u32) -> Option<&'a [u8]> {
+    let mut behind = rest.strip_prefix(&[(field << 3) as u8 | WireType::LengthDelimited as u8])?;
+    let bytes = usize::try_from(decode_varint(&mut behind).ok()?).ok()?;
+    let taken;
+    (taken, *rest) = behind.split_at_checked(bytes)?;
+    Some(taken)
+}
+
 impl From<Batch> for Writes {
     fn from(batch: Batch) -> Self {
         let mut writes = Self::default();
@@ -87,5 +150,34 @@ impl From<Batch> for Writes {
             }
         }
         writes
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn writes_of(writes: &mut Writes, value: &[u8], count: usize) -> Bytes {
+        (0..count).for_each(|_| writes.put(b"key", value));
+        writes.take().behind(b"head")
+    }
+
+    #[test]
+    fn those_that_share_a_buffer_are_what_they_would_be_alone() {
+        let mut shared = Writes::default();
+        let sizes = [(1, 1), (700, 2), (5, 0), (700, 3), (BUFFER_BYTES_MAX, 3), (0, 1), (90, 40), (1, 1)];
+        let made = sizes.map(|(bytes, count)| writes_of(&mut shared, &vec![bytes as u8; bytes], count));
+        let alone = sizes.map(|(bytes, count)| writes_of(&mut Writes::default(), &vec![bytes as u8; bytes], count));
+        assert_eq!(made, alone);
+        assert_eq!((&made[0][..], &made[2][..]), (&b"head\x1a\x08\x0a\x03key\x12\x01\x01"[..], &b"head"[..]));
+    }
+
+    #[test]
+    fn the_room_that_is_kept_is_bounded() {
+        let mut writes = Writes::default();
+        for (bytes, count) in [(100, 1), (BUFFER_BYTES_MAX, 9), (100, 1), (2 * BUFFER_BYTES_MAX, 1), (100, 1)] {
+            writes_of(&mut writes, &vec![0; bytes], count);
+            assert!(writes.encoded.capacity() <= BUFFER_BYTES_MAX, "{}", writes.encoded.capacity());
+        }
     }
 }

@@ -24,7 +24,7 @@ proptest! {
     #[test]
     fn proposals_survive(term: u64, seq: u64, shard_epoch: u64, index: u64, ops in proptest::collection::vec(op(), 0..8)) {
         let proposal = Proposal { fence: Fence { term: Term(term), seq, shard_epoch }, writes: Batch { ops: ops.clone() }.into() };
-        let entry = Entry::new(log_id(term, index), EntryPayload::Normal(encode_proposal(&proposal)));
+        let entry = Entry::new(log_id(term, index), EntryPayload::Normal(encode_proposal(proposal)));
         let stored = encode_entry(entry.clone());
         let read = decode_entry(stored.index, stored.payload).unwrap();
         prop_assert_eq!(&read, &entry);
@@ -39,10 +39,30 @@ proptest! {
         term: u64, seq: u64, shard_epoch: u64, next_epoch: Option<u64>, ops in proptest::collection::vec(op(), 0..8),
     ) {
         let proposal = Proposal { fence: Fence { term: Term(term), seq, shard_epoch }, writes: Batch { ops: ops.clone() }.into() };
-        let read = proto::Entry::decode(encode_epoch_change(&proposal, next_epoch).bytes).unwrap();
+        let read = proto::Entry::decode(encode_epoch_change(proposal, next_epoch).bytes).unwrap();
         let ops = ops.into_iter().map(proto::Op::from_op).collect();
         let proposal = Some(proto::Proposal { seq, shard_epoch, ops, next_epoch });
         prop_assert_eq!(read, proto::Entry { term, membership: None, proposal });
+    }
+
+    /// They are taken apart by hand, too, whoever has written them and whatever has happened to them.
+    #[test]
+    fn proposals_are_read_as_prost_reads_them(
+        ops in proptest::collection::vec(op(), 0..4), damage in proptest::collection::vec((0usize..600, 0u8..48), 0..3),
+    ) {
+        let ops = ops.into_iter().map(proto::Op::from_op).collect();
+        let mut encoded = proto::Proposal { seq: 1, shard_epoch: 2, ops, next_epoch: Some(3) }.encode_to_vec();
+        for (at, byte) in damage {
+            // Most often among the first keys and lengths.
+            let at = if at % 2 == 0 { at / 2 % 12 } else { at } % encoded.len();
+            encoded[at] = byte;
+        }
+        let expected = proto::Proposal::decode(&encoded[..]).ok().map(|read| {
+            (read.seq, read.shard_epoch, read.next_epoch, read.ops.into_iter().map(proto::Op::into_op).collect())
+        });
+        let bytes = encode(&proto::EntryHead { term: 1, membership: None, proposal: Some(encoded.into()) });
+        let read = decode_proposal(&Command { term: 1, bytes }).ok();
+        prop_assert_eq!(read.map(|read| (read.seq, read.shard_epoch, read.next_epoch, read.batch.ops)), expected);
     }
 
     #[test]

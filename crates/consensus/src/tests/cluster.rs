@@ -119,7 +119,7 @@ async fn a_fence_that_does_not_match_is_a_no_op_everywhere() {
 }
 
 async fn write_unchecked(cluster: &Cluster, leader: u64, bad: Proposal) {
-    let command = codec::encode_proposal(&bad);
+    let command = codec::encode_proposal(bad);
     let raft = cluster.group(leader).shared.raft.clone();
     raft.write(command.clone()).with_leader(CommittedLeader::new(command.term)).await.unwrap();
 }
@@ -243,7 +243,7 @@ async fn what_is_appended_behind_a_refused_proposal_is_proposed_again() {
     group.propose(proposal(term, 1, put("last", "1"))).await.unwrap();
     // Raft refuses the second and takes the third and fourth.
     let replies: Vec<_> = pipeline.submit_refusing(&group.shared.raft, 2, |seq| {
-        codec::encode_proposal(&proposal(term, seq, put("last", &seq.to_string())))
+        codec::encode_proposal(proposal(term, seq, put("last", &seq.to_string())))
     });
     let mut index = 0;
     for reply in replies {
@@ -266,7 +266,7 @@ async fn who_waits_until_nothing_is_in_flight_hears_of_what_has_to_be_proposed_a
     let pipeline = group.shared.pipeline.clone();
     group.propose(proposal(term, 1, put("last", "1"))).await.unwrap();
     let replies = pipeline.submit_refusing(&group.shared.raft, 2, |seq| {
-        codec::encode_proposal(&proposal(term, seq, put("last", &seq.to_string())))
+        codec::encode_proposal(proposal(term, seq, put("last", &seq.to_string())))
     });
     let hush = timeout(PATIENCE, pipeline.hush()).await.expect("all have their answer from Raft");
     drop(hush);

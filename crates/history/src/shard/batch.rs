@@ -113,6 +113,14 @@ impl Building {
     pub(super) fn is_empty(&self) -> bool {
         self.writes.is_empty()
     }
+
+    /// Ends the batch, and begins the next.
+    pub(super) fn take(&mut self) -> (Writes, AfterCommit) {
+        let Self { mut writes, after, .. } = std::mem::take(self);
+        let taken = writes.take();
+        self.writes = writes;
+        (taken, after)
+    }
 }
 
 /// A proposed batch.

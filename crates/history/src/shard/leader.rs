@@ -489,8 +489,7 @@ impl Leader {
             return;
         }
         self.fuse_workflow_tasks();
-        let next = Building { writes: self.building.writes.of_like_size(), ..Building::default() };
-        let Building { writes, after, .. } = mem::replace(&mut self.building, next);
+        let (writes, after) = self.building.take();
         let fence = Fence { term: self.term, seq: self.next_seq, shard_epoch: self.context.group.shard_epoch() };
         self.commits.push_back(Box::pin(self.context.group.propose(Proposal { fence, writes })));
         let proposed = Instant::now();

@@ -132,7 +132,8 @@ fn scan_map(map: &Map, scan: &Scan) -> Pairs {
 fn apply(map: &mut Map, op: Op) {
     match op {
         Op::Put { key, value } => {
-            map.insert_mut(key, value);
+            // They are parts of a buffer of the log, which must not be kept for the sake of one row.
+            map.insert_mut(Bytes::copy_from_slice(&key), Bytes::copy_from_slice(&value));
         }
         Op::Delete { key } => {
             map.remove_mut(&key);
