@@ -47,14 +47,12 @@ pub fn normalize_activity(
     if let Some(problem) = priority_problem(command.priority.as_ref()) {
         return Err(invalid(format!("invalid priorities: {problem}")));
     }
-    let activity = format!("ActivityId={} ActivityType={activity_type}", command.activity_id);
-    normalize_activity_timeouts(command, run_timeout, &activity)
+    normalize_activity_timeouts(command, run_timeout)
 }
 
 fn normalize_activity_timeouts(
     command: &mut ScheduleActivityTaskCommandAttributes,
     run_timeout: Option<Duration>,
-    activity: &str,
 ) -> Result<(), Rejection> {
     for (name, timeout) in [
         ("ScheduleToCloseTimeout", &mut command.schedule_to_close_timeout),
@@ -78,6 +76,8 @@ fn normalize_activity_timeouts(
         ),
         (None, Some(start_to_close)) => (run, schedule_to_start.unwrap_or(run), start_to_close),
         (None, None) => {
+            let activity_type = command.activity_type.as_ref().map_or("", |kind| kind.name.as_str());
+            let activity = format!("ActivityId={} ActivityType={activity_type}", command.activity_id);
             return Err(invalid(format!(
                 "a valid StartToCloseTimeout or ScheduleToCloseTimeout must be set on the activity. {activity}"
             )));
