@@ -1,7 +1,7 @@
 //! Whether the rows of heads are decoded before a list asks for them. A list that finds a whole head as it was stored takes
 //! three times as long as the next one; but where rows keep changing and nobody lists, decoding them early is in vain.
 
-/// A list is taken for the sign of more during so many looks of the upkeep: about a minute.
+/// A list is taken for the sign of more during so many looks of the upkeep: a minute, and longer if it has other work.
 const LOOKS_AFTER_LIST: u32 = 300;
 
 /// See the module.
@@ -23,7 +23,7 @@ impl Demand {
         self.looks_left = LOOKS_AFTER_LIST;
     }
 
-    /// Asked at regular intervals. True: heads are to be decoded now, since they are being listed or have come to rest.
+    /// Asked at regular intervals. True: heads are to be decoded now, since they are being listed or changes have paused.
     pub(super) fn look(&mut self) -> bool {
         let is_due = self.has_undecoded && (self.looks_left > 0 || !self.is_changing);
         self.has_undecoded &= !is_due;
@@ -50,6 +50,6 @@ mod tests {
         assert_eq!(due_while_changing(&mut demand), 0);
         demand.note_list();
         assert_eq!(due_while_changing(&mut demand), LOOKS_AFTER_LIST as usize);
-        assert_eq!([demand.look(), demand.look()], [true, false], "once when they rest");
+        assert_eq!([demand.look(), demand.look()], [true, false], "once when changes pause");
     }
 }

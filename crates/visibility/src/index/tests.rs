@@ -366,14 +366,19 @@ impl Small {
         assert!(is_done, "there is an end to the work");
     }
 
+    /// A write, and one look of the upkeep.
     fn put(&self, number: usize, is_readable: bool) {
+        self.write(number, is_readable);
+        self.catch_up();
+    }
+
+    fn write(&self, number: usize, is_readable: bool) {
         let run = Run { namespace_id: "one".to_owned(), workflow_id: "w".to_owned(), run_id: number.to_string() };
         let execution = Some(WorkflowExecution { workflow_id: run.workflow_id.clone(), run_id: run.run_id.clone() });
         let info = WorkflowExecutionInfo { execution, ..Default::default() };
         let mut batch = Batch::default();
         batch.put(self.rows.key(&run), if is_readable { info.encode_to_vec() } else { vec![0xff] });
         IndexedKv::new(Arc::clone(&self.rows.kv) as _, self.index.clone()).write(batch).expect("memory takes it");
-        self.catch_up();
     }
 
     async fn count(&self) -> i64 {
@@ -401,14 +406,31 @@ async fn a_row_is_decoded_once_and_not_before_somebody_looks() {
 }
 
 #[tokio::test]
-async fn rows_that_rest_or_are_being_listed_are_decoded_ahead() {
+async fn a_row_that_nobody_lists_is_decoded_once_for_its_segment() {
+    let small = Small::new();
+    [0, 1, 0, 2, 2, 3].into_iter().for_each(|number| small.put(number, true));
+    assert!(small.index.size_bytes() > 0, "the head is a segment now");
+    assert_eq!((small.decoded(), small.count().await, small.decoded()), (4, 4, 4));
+}
+
+#[tokio::test]
+async fn rows_are_decoded_ahead_when_changes_pause() {
     let small = Small::with_heads(100);
     (0..3).for_each(|number| small.put(number, true));
     assert_eq!(small.decoded(), 0);
     small.catch_up();
     assert_eq!((small.decoded(), small.count().await, small.decoded()), (3, 3, 3));
-    small.put(3, true);
-    assert_eq!((small.decoded(), small.count().await, small.decoded()), (4, 4, 4));
+}
+
+#[tokio::test]
+async fn after_a_list_a_row_is_decoded_at_each_look_that_finds_it_changed() {
+    let small = Small::with_heads(100);
+    assert_eq!(small.count().await, 0);
+    (0..2).for_each(|_| small.put(0, true));
+    assert_eq!(small.decoded(), 2);
+    (0..5).for_each(|_| small.write(0, true));
+    small.catch_up();
+    assert_eq!((small.decoded(), small.count().await, small.decoded()), (3, 1, 3));
 }
 
 #[tokio::test]
