@@ -84,6 +84,12 @@ impl Load {
         self.resting
     }
 
+    /// Enough for a window, however slow the machine is.
+    #[cfg(test)]
+    pub(super) fn feign_parks(&mut self) {
+        self.now.parks += 1000 * self.limits.parks_min;
+    }
+
     #[cfg(test)]
     pub(super) fn offer(&mut self) {
         self.offered += 1;

@@ -144,7 +144,10 @@ mod tests {
     }
 
     fn until_resting(runtime: &Runtime, workers: &Workers, resting: u32) {
-        until(|| runtime.block_on(runtime.spawn(async {})).is_ok() && workers.load().resting() == resting);
+        until(|| {
+            workers.load().feign_parks();
+            runtime.block_on(runtime.spawn(async {})).is_ok() && workers.load().resting() == resting
+        });
     }
 
     #[test]
