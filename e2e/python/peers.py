@@ -1,6 +1,6 @@
 """The same loads for this server and for others, in runs that take turns on one machine: workflows with activities.
 
-    python3 e2e/python/peers.py BINARY [PAIRS [restate|temporal [PART OF A ROW'S NAME]]]
+    python3 e2e/python/peers.py BINARY [PAIRS [restate|temporal [A ROW'S NAME, OR A PART]]]
 
 The others are Restate, which npm has (`PEER_VERSION` chooses another than the usual one), and the development server of Temporal, if
 `temporal` is on the path. All keep their data on this disk; each run has new servers with their defaults, and a load and a worker of the
@@ -54,7 +54,7 @@ def main() -> None:
     with tempfile.TemporaryDirectory(prefix="peers-") as folder:
         restate = Restate(folder) if "restate" in wanted else None
         for name, load in LOADS.items():
-            if not all(part in name for part in sys.argv[4:]):
+            if not all(part == name if part in LOADS else part in name for part in sys.argv[4:]):
                 continue
             ours = partial(on_new_nodes, binary, load.nodes, load.arguments())
             if restate:

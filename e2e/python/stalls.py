@@ -20,9 +20,13 @@ RECORD = b"x" * 700
 # What 500 workflows a second ask for, about.
 SYNCS_PER_SECOND = 1500
 SLOW_MS = 2
+# In which Linux hands out shares of CPU, and what counts as one point of that.
+PERIOD_MS = 100
+POINT_MS = 5
 
 
-def syncs_ms(file: int) -> list[float]:
+def syncs_ms(file: int) -> list[tuple[float, float]]:
+    """How long each took, and when it ended."""
     took = []
     begun = time.perf_counter()
     for number in range(SECONDS * SYNCS_PER_SECOND):
@@ -32,8 +36,13 @@ def syncs_ms(file: int) -> list[float]:
         os.pwrite(file, RECORD, number * len(RECORD) % FILE_BYTES)
         before = time.perf_counter()
         os.fdatasync(file)
-        took.append((time.perf_counter() - before) * 1e3)
+        ended = time.perf_counter()
+        took.append(((ended - before) * 1e3, ended * 1e3))
     return took
+
+
+def most_at_one_point(times_ms: list[float]) -> int:
+    return max((sum((other - first) % PERIOD_MS < POINT_MS for other in times_ms) for first in times_ms), default=0)
 
 
 def main() -> None:
@@ -44,11 +53,14 @@ def main() -> None:
             with contextlib.ExitStack() as stack:
                 for _ in range(others):
                     stack.callback(stack.enter_context(subprocess.Popen([sys.executable, "-c", "while True: pass"])).kill)
-                took = syncs_ms(file.fileno())
+                syncs = syncs_ms(file.fileno())
+            took = [ms for ms, _ in syncs]
             slow = [ms for ms in took if ms > SLOW_MS]
+            together = most_at_one_point([ended for ms, ended in syncs if ms > SLOW_MS])
             share = sum(slow) / (SECONDS * 1e3)
             print(f"{others} other cores busy: a sync takes {median(took):.2f} ms; {len(slow) / SECONDS:.1f} a second take more than {SLOW_MS} ms,", end=" ")
-            print(f"{median(slow or [0]):.1f} ms in the middle, and {share:.1%} of the time", flush=True)
+            print(f"{median(slow or [0]):.1f} ms in the middle, and {share:.1%} of the time;", end=" ")
+            print(f"{together} of these {len(slow)} end within the same {POINT_MS} ms of a period of {PERIOD_MS}", flush=True)
 
 
 main()
