@@ -172,6 +172,19 @@ mod tests {
         assert_eq!((&made[0][..], &made[2][..]), (&b"head\x1a\x08\x0a\x03key\x12\x01\x01"[..], &b"head"[..]));
     }
 
+    /// Whatever is refused is read by prost, with the same outcome and for more.
+    #[test]
+    fn what_is_made_here_is_taken_here() {
+        let mut batch = Batch::default();
+        batch.put("key", vec![7; 300]);
+        batch.put("", "");
+        batch.delete("key");
+        batch.delete_range("a", "b");
+        let whole = Writes::from(batch.clone()).behind(b"");
+        let mut rest = &whole[..];
+        assert_eq!(std::iter::from_fn(|| take_op(&whole, &mut rest)).collect::<Vec<_>>(), batch.ops);
+    }
+
     #[test]
     fn the_room_that_is_kept_is_bounded() {
         let mut writes = Writes::default();
