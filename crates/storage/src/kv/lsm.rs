@@ -11,8 +11,10 @@
 mod arena;
 mod block;
 mod compaction;
+mod fences;
 mod file;
 mod filter;
+mod key;
 mod layer;
 mod manifest;
 mod memtable;

@@ -14,10 +14,11 @@ use quick_cache::Weighter;
 use quick_cache::sync::Cache;
 
 use super::block::{self, Block};
+use super::fences::{Fence, Fences, separator};
 use super::filter::{Filter, KeyHash};
+use super::key::Row;
 use super::layer::{Found, Span, Way};
 use super::prefix::{PrefixExtractor, PrefixFilter};
-use super::rows::Row;
 use crate::disk::{Disk, DiskFile, OpenMode};
 use crate::kv::KeyRange;
 
@@ -41,13 +42,6 @@ impl Weighter<(u64, u64), Arc<Block>> for BlockWeight {
     }
 }
 
-/// Where a block begins: `from` is behind all keys before it, and not behind its first.
-struct Fence {
-    from: Box<[u8]>,
-    offset: u64,
-    len: u32,
-}
-
 /// Numbers for the compaction.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub(super) struct Facts {
@@ -62,8 +56,8 @@ pub(super) struct SortedFile {
     pub(super) facts: Facts,
     file: Arc<dyn DiskFile>,
     cache: Arc<BlockCache>,
-    rows: Vec<Fence>,
-    ranges: Vec<Fence>,
+    rows: Fences,
+    ranges: Fences,
     filter: Filter,
     prefixes: Option<PrefixFilter>,
 }
@@ -152,7 +146,7 @@ impl SortedFile {
     /// share of the bytes, since bytes are what removing it gives back.
     pub(super) fn rows_between(&self, start: &[u8], end: &[u8]) -> u64 {
         let offset = |key: &[u8]| {
-            let at = self.rows.partition_point(|fence| *fence.from < *key);
+            let at = self.rows.before(key);
             self.rows.get(at).or(self.ranges.first()).map_or(self.facts.bytes, |fence| fence.offset)
         };
         let bytes = u128::from(offset(end).saturating_sub(offset(start)));
@@ -168,7 +162,7 @@ impl SortedFile {
         take: impl FnOnce(Found<'_>) -> T,
     ) -> io::Result<T> {
         if self.may_hold(hash)
-            && let Some(at) = fence_of(&self.rows, key)
+            && let Some(at) = self.rows.of(key)
         {
             let block = self.block(&self.rows[at], true)?;
             let row = block.before(Bound::Included(key));
@@ -186,7 +180,7 @@ impl SortedFile {
     /// The surroundings of the key that are deleted, or not, like it.
     pub(super) fn span(&self, key: &[u8]) -> io::Result<Span> {
         let first_of = |at: usize| self.ranges.get(at).map(|fence| fence.from.clone());
-        let Some(at) = fence_of(&self.ranges, key) else {
+        let Some(at) = self.ranges.of(key) else {
             return Ok(Span { until: first_of(0), ..Span::free() });
         };
         let block = self.block(&self.ranges[at], true)?;
@@ -226,11 +220,6 @@ impl SortedFile {
     }
 }
 
-/// The block in which the key is, if it is in any.
-fn fence_of(fences: &[Fence], key: &[u8]) -> Option<usize> {
-    fences.partition_point(|fence| *fence.from <= *key).checked_sub(1)
-}
-
 fn damaged(number: u64, reason: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("{}: {reason}", file_name(number)))
 }
@@ -238,7 +227,7 @@ fn damaged(number: u64, reason: &str) -> io::Error {
 /// A place among the rows or the deleted ranges of a file.
 pub(super) struct FileCursor<'a> {
     file: &'a SortedFile,
-    fences: &'a [Fence],
+    fences: &'a Fences,
     bounds: KeyRange<'a>,
     way: Way,
     /// The block with the current row; `None` behind the last one.
@@ -248,11 +237,11 @@ pub(super) struct FileCursor<'a> {
 }
 
 impl<'a> FileCursor<'a> {
-    fn new(file: &'a SortedFile, fences: &'a [Fence], bounds: KeyRange<'a>, way: Way) -> io::Result<Self> {
+    fn new(file: &'a SortedFile, fences: &'a Fences, bounds: KeyRange<'a>, way: Way) -> io::Result<Self> {
         let mut cursor = Self { file, fences, bounds, way, block: None, fence: 0, row: 0 };
         let edge = if way == Way::Descending { bounds.1 } else { bounds.0 };
         let fence = match edge {
-            Bound::Included(key) | Bound::Excluded(key) => fence_of(fences, key),
+            Bound::Included(key) | Bound::Excluded(key) => fences.of(key),
             Bound::Unbounded if way == Way::Descending => fences.len().checked_sub(1),
             Bound::Unbounded => None,
         };
@@ -339,9 +328,9 @@ pub(super) struct Writer {
     from: Box<[u8]>,
     /// The last key of the block before.
     last: Vec<u8>,
-    rows: Vec<Fence>,
+    rows: Fences,
     /// Once there is a deleted range, no row follows.
-    ranges: Option<Vec<Fence>>,
+    ranges: Option<Fences>,
     filter: Filter,
     /// Of the block's rows. A large filter is not in the processor's cache: added together, they wait for memory once.
     hashes: Vec<KeyHash>,
@@ -368,7 +357,7 @@ impl Writer {
             raw: Vec::new(),
             from: Box::default(),
             last: Vec::new(),
-            rows: Vec::new(),
+            rows: Fences::default(),
             ranges: None,
             filter: Filter::new(rows_max),
             hashes: Vec::new(),
@@ -398,7 +387,7 @@ impl Writer {
     pub(super) fn add_range(&mut self, start: &[u8], end: &[u8]) -> io::Result<()> {
         if self.ranges.is_none() {
             self.end_block()?;
-            self.ranges = Some(Vec::new());
+            self.ranges = Some(Fences::default());
         }
         if self.raw.is_empty() {
             self.from = start.into();
@@ -420,7 +409,7 @@ impl Writer {
         self.file.sync_data()?;
         let facts = Facts { bytes: self.at, ..self.facts };
         let Self { number, file, rows, ranges, filter, prefixes, .. } = self;
-        let (ranges, prefixes) = (ranges.unwrap_or_default(), Some(prefixes));
+        let (rows, ranges, prefixes) = (rows.finish(), ranges.unwrap_or_default().finish(), Some(prefixes));
         Ok(Some(SortedFile { number, facts, file, cache, rows, ranges, filter, prefixes }))
     }
 
@@ -445,7 +434,7 @@ impl Writer {
         let index = &mut self.out;
         index.extend_from_slice(&self.facts.rows.to_le_bytes());
         index.extend_from_slice(&self.facts.hiding.to_le_bytes());
-        for fences in [&self.rows, self.ranges.as_ref().unwrap_or(&Vec::new())] {
+        for fences in [&self.rows, self.ranges.as_deref().unwrap_or_default()] {
             index.extend_from_slice(&(fences.len() as u64).to_le_bytes());
             for Fence { from, offset, len } in fences {
                 index.extend_from_slice(&offset.to_le_bytes());
@@ -477,12 +466,6 @@ impl Writer {
     }
 }
 
-/// The shortest key that is behind `last` and not behind `next`.
-fn separator<'a>(last: &[u8], next: &'a [u8]) -> &'a [u8] {
-    let common = last.iter().zip(next).take_while(|(last, next)| last == next).count();
-    &next[..next.len().min(common + 1)]
-}
-
 /// Reads the index field by field.
 struct Fields<'a>(&'a [u8]);
 
@@ -501,13 +484,13 @@ impl<'a> Fields<'a> {
         Some(u64::from_le_bytes(self.take(8)?.try_into().ok()?))
     }
 
-    fn fences(&mut self) -> Option<Vec<Fence>> {
-        let count = self.u64()?;
-        let mut fence = || {
+    fn fences(&mut self) -> Option<Fences> {
+        let mut fences = Fences::default();
+        for _ in 0..self.u64()? {
             let (offset, len, from) = (self.u64()?, self.u32()?, self.u32()?);
-            Some(Fence { from: self.take(from as usize)?.into(), offset, len })
-        };
-        (0..count).map(|_| fence()).collect()
+            fences.push(Fence { from: self.take(from as usize)?.into(), offset, len });
+        }
+        Some(fences.finish())
     }
 }
 
@@ -526,13 +509,5 @@ mod tests {
         assert!(file.may_touch(Some(KeyHash::of(b"any"))));
         let key = [0xF1, 0, 2];
         assert!(file.find(&key, KeyHash::of(&key), None, |found| matches!(found, Found::Value(_))).unwrap());
-    }
-
-    #[test]
-    fn separators_lie_between() {
-        for (last, next, expected) in [("", "abc", "a"), ("abb", "abc", "abc"), ("ab", "abcd", "abc"), ("a", "b", "b")]
-        {
-            assert_eq!(separator(last.as_bytes(), next.as_bytes()), expected.as_bytes());
-        }
     }
 }

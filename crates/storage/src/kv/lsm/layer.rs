@@ -5,8 +5,8 @@ use std::io;
 use std::ops::Bound;
 
 use super::file::{FileCursor, SortedFile};
+use super::key::Row;
 use super::memtable::Memtable;
-use super::rows::Row;
 use crate::kv::KeyRange;
 
 /// What one layer says of a key.

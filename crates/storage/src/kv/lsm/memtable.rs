@@ -4,8 +4,9 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
+use super::key::Row;
 use super::layer::{Found, Span};
-use super::rows::{Row, Rows};
+use super::rows::Rows;
 use crate::kv::KeyRange;
 
 /// What a deleted range costs beside its keys, about.

@@ -1,14 +1,14 @@
 //! A few neighbouring rows in memory, among which a key is found by looking at one other.
 //!
 //! Keys lie all over the arena and begin alike, with the ids of a namespace and a workflow: a binary search would wait for
-//! memory at each of its steps. So each slot says where its key *forks* from the one before. The forks are a trie, which
+//! memory at each of its steps. So each slot says where its key *branches* off the one before. The branches are a trie, which
 //! leads to the key that begins most like the wanted one (the blind search of Ferragina and Grossi's string B-tree).
 
 use super::arena::{Arena, Place};
-use super::rows::Row;
+use super::key::{Row, shared_bytes};
 use crate::kv::KEY_BYTES_MAX;
 
-const _: () = assert!(KEY_BYTES_MAX <= u16::MAX as usize, "a fork has room for any place in a key");
+const _: () = assert!(KEY_BYTES_MAX <= u16::MAX as usize, "a branch has room for any place in a key");
 
 /// Pages are about two thirds full.
 pub(super) const ROW_BYTES: usize = size_of::<Slot>() * 3 / 2;
@@ -21,14 +21,14 @@ pub(super) struct Page {
 #[derive(Clone, Copy)]
 pub(super) struct Slot {
     /// That of a page's first slot means nothing.
-    fork: Fork,
+    branch: Branch,
     pub(super) key: Place,
     value: Option<Place>,
 }
 
 /// A key has `shared` bytes in common with a lesser one, and goes on with `byte`.
 #[derive(Clone, Copy, Default)]
-struct Fork {
+struct Branch {
     shared: u16,
     byte: u8,
 }
@@ -37,7 +37,7 @@ struct Fork {
 pub(super) struct Gap {
     pub(super) at: usize,
     /// Between the key and the neighbour that is most like it.
-    fork: Fork,
+    branch: Branch,
     is_neighbour_behind: bool,
 }
 
@@ -56,31 +56,31 @@ impl Page {
     pub(super) fn search(&self, key: &[u8], arena: &Arena) -> Result<usize, Gap> {
         let likest = self.likest(key);
         let Some(slot) = self.slots.get(likest) else {
-            return Err(Gap { at: 0, fork: Fork::default(), is_neighbour_behind: false });
+            return Err(Gap { at: 0, branch: Branch::default(), is_neighbour_behind: false });
         };
         let other = arena.get(slot.key);
         let shared = shared_bytes(key, other);
         let Some(byte) = key.get(shared).max(other.get(shared)).copied() else { return Ok(likest) };
-        let fork = Fork { shared: shared as u16, byte };
-        // Keys that fork off later are on the same side of the wanted one.
-        let is_alike = |slot: &&Slot| slot.fork.shared > fork.shared;
+        let branch = Branch { shared: shared as u16, byte };
+        // Keys that branch off later are on the same side of the wanted one.
+        let is_alike = |slot: &&Slot| slot.branch.shared > branch.shared;
         let is_neighbour_behind = other.get(shared) == Some(&byte);
         let at = if is_neighbour_behind {
             likest - self.slots[1..=likest].iter().rev().take_while(is_alike).count()
         } else {
             likest + 1 + self.slots[likest + 1..].iter().take_while(is_alike).count()
         };
-        Err(Gap { at, fork, is_neighbour_behind })
+        Err(Gap { at, branch, is_neighbour_behind })
     }
 
     /// No other key here has more of its beginning in common with this one.
     fn likest(&self, key: &[u8]) -> usize {
-        // Deeper forks behind one that was not taken are of its branch.
+        // Deeper branches behind one that was not taken grow from it.
         let (mut likest, mut not_taken) = (0, usize::MAX);
         for (at, slot) in self.slots.iter().enumerate().skip(1) {
-            let shared = usize::from(slot.fork.shared);
+            let shared = usize::from(slot.branch.shared);
             if shared < not_taken {
-                let is_taken = key.get(shared) >= Some(&slot.fork.byte);
+                let is_taken = key.get(shared) >= Some(&slot.branch.byte);
                 (likest, not_taken) = if is_taken { (at, usize::MAX) } else { (likest, shared) };
             }
         }
@@ -95,11 +95,12 @@ impl Page {
                 *old = value.map(|value| arena.replace(*old, value));
                 false
             }
-            Err(Gap { at, mut fork, is_neighbour_behind }) => {
+            Err(Gap { at, mut branch, is_neighbour_behind }) => {
                 if is_neighbour_behind {
-                    std::mem::swap(&mut fork, &mut self.slots[at].fork);
+                    std::mem::swap(&mut branch, &mut self.slots[at].branch);
                 }
-                self.slots.insert(at, Slot { fork, key: arena.push(key), value: value.map(|value| arena.push(value)) });
+                self.slots
+                    .insert(at, Slot { branch, key: arena.push(key), value: value.map(|value| arena.push(value)) });
                 true
             }
         }
@@ -108,9 +109,9 @@ impl Page {
     /// True: the key was there.
     pub(super) fn remove(&mut self, key: &[u8], arena: &Arena) -> bool {
         let Ok(at) = self.search(key, arena) else { return false };
-        let gone = self.slots.remove(at).fork;
-        if let Some(next) = self.slots.get_mut(at).filter(|next| gone.shared < next.fork.shared) {
-            next.fork = gone;
+        let gone = self.slots.remove(at).branch;
+        if let Some(next) = self.slots.get_mut(at).filter(|next| gone.shared < next.branch.shared) {
+            next.branch = gone;
         }
         true
     }
@@ -123,14 +124,6 @@ impl Page {
     }
 }
 
-/// Of the beginnings of both.
-fn shared_bytes(one: &[u8], other: &[u8]) -> usize {
-    const WORD_BYTES: usize = 8;
-    let words = one.as_chunks::<WORD_BYTES>().0.iter().zip(other.as_chunks::<WORD_BYTES>().0);
-    let whole = WORD_BYTES * words.take_while(|(one, other)| one == other).count();
-    whole + one[whole..].iter().zip(&other[whole..]).take_while(|(one, other)| one == other).count()
-}
-
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
@@ -139,7 +132,7 @@ mod tests {
 
     use super::*;
 
-    /// Of few letters, so that they fork at every depth, and some are the beginnings of others.
+    /// Of few letters, so that they branch at every depth, and some are the beginnings of others.
     fn key() -> impl Strategy<Value = Vec<u8>> {
         let ends = proptest::collection::vec(prop_oneof![Just(0), Just(7), Just(255)], 0..5);
         (prop_oneof![Just(0), Just(6), Just(17)], ends).prop_map(|(common, end)| [vec![7; common], end].concat())

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use super::arena::{Arena, Place};
+use super::key::{Row, head_of};
 use super::page::{Page, ROW_BYTES};
 use super::prefetch::{LINE_BYTES, prefetch};
 use crate::kv::KeyRange;
@@ -18,9 +19,6 @@ const PAGE_ROWS: usize = 32;
 
 /// Of one value. The processor sees by itself where a long one goes on, and the rows of a page have to fit into its cache.
 const PREFETCHED_LINES_MAX: usize = 16;
-
-/// A key and its value, `None` for a deletion.
-pub(super) type Row<'a> = (&'a [u8], Option<&'a [u8]>);
 
 #[derive(Default)]
 pub(super) struct Rows {
@@ -47,12 +45,7 @@ struct Key<'a> {
 
 impl<'a> Key<'a> {
     fn new(bytes: &'a [u8]) -> Self {
-        let head = bytes.first_chunk().copied().unwrap_or_else(|| {
-            let mut head = [0; 8];
-            head[..bytes.len()].copy_from_slice(bytes);
-            head
-        });
-        Self { head: u64::from_be_bytes(head), bytes }
+        Self { head: head_of(bytes), bytes }
     }
 
     fn bucket(self) -> u16 {
@@ -100,7 +93,7 @@ impl Rows {
             let page = page.split();
             // Its bytes stay, should the row be removed.
             let from = page.slots()[0].key;
-            pages.insert(at + 1, Fenced { head: Key::new(arena.get(from)).head, from: Some(from), page });
+            pages.insert(at + 1, Fenced { head: head_of(arena.get(from)), from: Some(from), page });
         }
     }
 
