@@ -1,23 +1,19 @@
 """What each kind of load costs beside another program on the same machine, in runs that take turns.
 
-    python3 e2e/python/goals.py BINARY PAIRS OTHER [PART OF A ROW'S NAME]
+    python3 e2e/python/goals.py BINARY PAIRS OTHER [NAME OF A ROW, OR A PART OF IT]...
 
 OTHER is the floor (`crates/floor`) if it is called so, or else another version of the server. Each run has new servers on this disk; load and
 worker share the machine with them. `cargo xtask bench limits` and `cargo xtask bench origin` build the programs.
 """
 
-import contextlib
 import os
-import subprocess
 import sys
-import tempfile
 from functools import partial
 from statistics import median
-from types import SimpleNamespace
 
 from loads import WINDOW, bench, on_new_node, on_new_nodes
-from servers import free_port, wait_for_port
-from turns import FIGURES, take_turns, tell
+from servers import Floor
+from turns import FIGURES, chosen, take_turns, tell
 
 EACH = [*WINDOW, "--verify-max", "0"]
 # The number of nodes, and the load.
@@ -34,32 +30,22 @@ TIMERS = "timers, 4,000 in flight"
 
 
 def on_floor(binary: str, nodes: int, load: list[str], server: str) -> dict:
-    """The last one leads, and takes all calls."""
-    with tempfile.TemporaryDirectory(prefix="perpetuo-floor-") as folder, contextlib.ExitStack() as stack:
-        addresses, pids = [], []
-        for number in range(1, nodes + 1):
-            port = free_port()
-            role = addresses if number == nodes else ["--follow"]
-            process = stack.enter_context(subprocess.Popen([server, f"127.0.0.1:{port}", f"{folder}/{number}", *role]))
-            stack.callback(process.kill)
-            wait_for_port(port, process)
-            addresses.append(f"127.0.0.1:{port}")
-            pids.append(process.pid)
-        return bench(binary, SimpleNamespace(addresses=addresses[-1:], pids=pids), load)
+    with Floor(server, nodes) as floor:
+        return bench(binary, floor, load)
 
 
 def main() -> None:
     if len(sys.argv) < 4:
         sys.exit(__doc__)
     binary, pairs, other = sys.argv[1], int(sys.argv[2]), sys.argv[3]
-    wanted = sys.argv[4] if len(sys.argv) > 4 else ""
+    wanted = chosen([*ROWS, TIMERS], sys.argv[4:])
     is_floor = os.path.basename(other) == "floor"
     for name, (nodes, load) in ROWS.items():
-        if wanted in name:
+        if name in wanted:
             ours, theirs = (partial(on, binary, nodes, [*EACH, *load]) for on in (on_new_nodes, on_floor if is_floor else on_new_nodes))
             runs = take_turns(pairs, ours, partial(theirs, server=other))
             tell(runs, name, os.path.basename(other), FIGURES | {"load CPU, ms each": lambda report: report["bench_cpu_ms_each"]})
-    if is_floor and wanted in TIMERS:
+    if is_floor and TIMERS in wanted:
         reports = [on_new_node(binary, [*EACH, "-c", "4000", "--scenario", "timers"]) for _ in range(pairs)]
         dated, seen = (median(report[f"timer_{how}_late_ms"]["p99"] for report in reports) for how in ("fired", "seen"))
         print(f"{TIMERS}  late, p99: dated {dated:.1f} ms, seen by the worker {seen:.1f} ms")

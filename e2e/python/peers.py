@@ -1,6 +1,6 @@
 """The same loads for this server and for others, in runs that take turns on one machine: workflows with activities.
 
-    python3 e2e/python/peers.py BINARY [PAIRS [restate|temporal [A ROW'S NAME, OR A PART]]]
+    python3 e2e/python/peers.py BINARY [PAIRS [restate|temporal [NAME OF A ROW, OR A PART OF IT]...]]
 
 The others are Restate, which npm has (`PEER_VERSION` chooses another than the usual one), and the development server of Temporal, if
 `temporal` is on the path. All keep their data on this disk; each run has new servers with their defaults, and a load and a worker of the
@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from loads import SECONDS, WINDOW, on_new_node, on_new_nodes
 from restate import VERSION, Restate
-from turns import compare
+from turns import chosen, compare
 
 
 class Load(NamedTuple):
@@ -51,11 +51,11 @@ def main() -> None:
         sys.exit(f"there is no peer {', '.join(unknown)}: restate or temporal")
     if "temporal" in wanted and not official:
         sys.exit("`temporal`, the official CLI, is not on the path")
+    rows = chosen(list(LOADS), sys.argv[4:])
     with tempfile.TemporaryDirectory(prefix="peers-") as folder:
         restate = Restate(folder) if "restate" in wanted else None
-        for name, load in LOADS.items():
-            if not all(part == name if part in LOADS else part in name for part in sys.argv[4:]):
-                continue
+        for name in rows:
+            load = LOADS[name]
             ours = partial(on_new_nodes, binary, load.nodes, load.arguments())
             if restate:
                 theirs = partial(restate.run, load.nodes, load.in_flight, load.activities, SECONDS, load.rate)

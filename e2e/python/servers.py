@@ -1,5 +1,6 @@
 """Starts and ends servers as a user would: by argv, ports and signals."""
 
+import contextlib
 import itertools
 import json
 import os
@@ -98,6 +99,36 @@ class DevServer:
     def __exit__(self, *_: object) -> None:
         if self.process and self.process.poll() is None:
             self.stop()
+
+
+class Floor:
+    """Nodes of the yardstick, `crates/floor`. The last one leads."""
+
+    def __init__(self, program: str, nodes: int) -> None:
+        self.program = program
+        self.nodes = nodes
+        self.addresses: list[str] = []
+        self.pids: list[int] = []
+
+    def __enter__(self) -> "Floor":
+        with contextlib.ExitStack() as stack:
+            folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="perpetuo-floor-"))
+            followers = [f"127.0.0.1:{free_port()}" for _ in range(self.nodes - 1)]
+            for number, role in enumerate([*(["--follow", address] for address in followers), followers]):
+                port = free_port()
+                process = stack.enter_context(subprocess.Popen([self.program, f"127.0.0.1:{port}", f"{folder}/{number}", *role]))
+                self.addresses.append(f"127.0.0.1:{port}")
+                self.pids.append(process.pid)
+                stack.callback(process.kill)
+                wait_for_port(port, process)
+            self.stack = stack.pop_all()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        # Or the last ones complain that the others have left.
+        for pid in self.pids:
+            os.kill(pid, signal.SIGSTOP)
+        self.stack.close()
 
 
 class Cluster:

@@ -1,5 +1,6 @@
 """Runs that take turns, so that a noisy machine troubles both sides of a comparison alike."""
 
+import sys
 from collections.abc import Callable
 from statistics import median
 from typing import TypeVar
@@ -16,6 +17,17 @@ OF_SHORT_TURNS = {
     # Each has had half of the time.
     "per second": lambda report: 2 * report["per_second"],
 }
+
+
+def chosen(names: list[str], wishes: list[str]) -> list[str]:
+    """Each wish is for the row of that name, or else for all whose names have it. All without any."""
+    found = set()
+    for wish in wishes:
+        fitting = [wish] if wish in names else [name for name in names if wish in name]
+        if not fitting:
+            sys.exit(f"there is no row {wish!r}, but: {'; '.join(names)}")
+        found.update(fitting)
+    return [name for name in names if name in found or not wishes]
 
 
 def take_turns(pairs: int, one: Callable[[], Result], other: Callable[[], Result]) -> list[tuple[Result, Result]]:

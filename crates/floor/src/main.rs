@@ -1,15 +1,21 @@
-//! A yardstick for `docs/benchmarks.md`: the least that gets the workflows of `perpetuo bench` done and syncs what it
-//! acknowledges, with the libraries of the server. What it costs, no change of the server's own work can save.
+//! A yardstick for `docs/benchmarks.md`: the least that gets the workflows of `perpetuo bench` done as the protocol wants it, with
+//! the libraries of the server. What it costs, no change of the server's own work can save.
 //!
-//! It is no server. It checks nothing, has no timeouts, no state on disk, no lists and no elections, forgets each
-//! event once it is told, and never reads its log. One thread does everything, so that none has to be woken:
+//! It does what no server can do without. Its histories are whole, and a majority has synced what it acknowledges. Any node takes
+//! a call; one leads, and the others pass theirs on. `e2e/python/floor.py` holds its histories against the server's.
+//!
+//! It is no server. It checks nothing, has no timeouts, no state on disk, no lists, no metrics and no elections, and never reads its
+//! log. One thread of the leader does everything, so that none has to be woken:
 //!
 //! ```text
 //! all calls that have come ─▶ one write and one sync, here and at followers ─▶ all answers
 //! ```
 
+mod follower;
 mod grpc;
 mod log;
+mod peers;
+mod run;
 mod workflows;
 
 use std::net::SocketAddr;
@@ -18,58 +24,61 @@ use std::pin::pin;
 
 use anyhow::{Result, bail};
 use clap::Parser;
-use futures_util::StreamExt as _;
-use tokio::net::TcpListener;
-use tokio::sync::mpsc;
+use futures_util::{StreamExt as _, stream};
+use tokio::task::JoinSet;
 
-use crate::log::{Followers, Log};
+use crate::log::Log;
+use crate::peers::{Caller, Followers};
 use crate::workflows::Workflows;
 
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
+/// That are taken together.
 const CALLS_MAX: usize = 4096;
 
-/// The least that gets the workflows of `perpetuo bench --verify-max 0` done. For measurements only.
+/// The least that gets the workflows with activities of `perpetuo bench` done. For measurements only.
 #[derive(Parser)]
 struct Args {
-    /// Where calls come in, or the leader's log.
+    /// Where calls come in.
     address: SocketAddr,
     /// A new file for the log.
     log: PathBuf,
-    /// Take the log of a leader instead of calls.
-    #[arg(long, conflicts_with = "followers")]
-    follow: bool,
-    /// Those who get the log, too. An answer waits for the first of them.
+    /// Follow the leader that connects to this address.
+    #[arg(long, conflicts_with = "followers", value_name = "ADDRESS")]
+    follow: Option<SocketAddr>,
+    /// Where followers wait for their leader: none, or two. An answer waits for the faster one.
     followers: Vec<SocketAddr>,
 }
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
     let args = Args::parse();
-    let mut log = Log::create(&args.log)?;
-    if args.follow {
-        return Ok(log.follow(args.address)?);
+    let log = Log::create(&args.log)?;
+    match args.follow {
+        Some(peer_address) => follower::follow(args.address, peer_address, log).await,
+        None => lead(args.address, &args.followers, log).await,
     }
-    let mut followers = Followers::connect(&args.followers)?;
-    let (sender, mut requests) = mpsc::channel(CALLS_MAX);
-    let mut tasks = tokio::task::JoinSet::new();
-    tasks.spawn(grpc::accept(TcpListener::bind(args.address).await?, sender));
+}
 
-    let requests = futures_util::stream::poll_fn(|ctx| requests.poll_recv(ctx));
-    let mut batches = pin!(requests.map(grpc::read).buffer_unordered(CALLS_MAX).ready_chunks(CALLS_MAX));
+async fn lead(address: SocketAddr, followers: &[SocketAddr], mut log: Log) -> Result<()> {
+    let (mut followers, passed_on) = Followers::connect(followers).await?;
+    let mut tasks = JoinSet::new();
+    let own = grpc::listen(address, &mut tasks).await?.map(|(call, caller)| Ok((call, Caller::Here(caller))));
+    let mut batches = pin!(stream::select(own, passed_on).ready_chunks(CALLS_MAX));
     let mut workflows = Workflows::default();
     while let Some(calls) = tokio::task::unconstrained(batches.next()).await {
-        for call in calls.into_iter().flatten() {
-            workflows.take(call)?;
+        for call in calls {
+            let (call, caller) = call?;
+            workflows.take(call, caller)?;
         }
         if !workflows.unlogged.is_empty() {
-            followers.send(&workflows.unlogged)?;
+            followers.send(&workflows.unlogged).await?;
             log.append(&workflows.unlogged)?;
-            followers.wait()?;
+            followers.wait().await?;
             workflows.unlogged.clear();
         }
-        workflows.answers.drain(..).for_each(grpc::Answer::send);
+        followers.answer(workflows.answers.drain(..)).await?;
     }
     bail!("no connection is accepted any more: {:?}", tasks.join_next().await)
 }

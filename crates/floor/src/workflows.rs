@@ -1,154 +1,133 @@
-//! Passes tasks and results between one client and one worker. The id of a workflow is that of its run and the token
-//! of its tasks, too. Events have what the bench reads; the requests that change something are the log.
+//! Passes tasks and results between one client and one worker. The number of a run is the token of its tasks.
 
+use std::collections::hash_map::Entry;
 use std::collections::{HashMap, VecDeque};
 
 use anyhow::{Context as _, Result, bail};
+use bytes::Bytes;
 use prost::Message;
-use temporalio_protos::temporal::api::command::v1::command::Attributes as Command;
-use temporalio_protos::temporal::api::common::v1::WorkflowExecution;
-use temporalio_protos::temporal::api::enums::v1::TaskQueueKind;
-use temporalio_protos::temporal::api::history::v1::history_event::Attributes as Event;
-use temporalio_protos::temporal::api::history::v1::{
-    ActivityTaskCompletedEventAttributes, History, HistoryEvent, WorkflowExecutionCompletedEventAttributes,
-    WorkflowExecutionStartedEventAttributes,
-};
+use temporalio_protos::temporal::api::enums::v1::{HistoryEventFilterType, TaskQueueKind};
 use temporalio_protos::temporal::api::workflowservice::v1::{
-    GetWorkflowExecutionHistoryRequest, GetWorkflowExecutionHistoryResponse, PollActivityTaskQueueResponse,
-    PollWorkflowTaskQueueRequest, PollWorkflowTaskQueueResponse, RespondActivityTaskCompletedRequest,
-    RespondWorkflowTaskCompletedRequest, StartWorkflowExecutionRequest,
+    GetWorkflowExecutionHistoryRequest, PollActivityTaskQueueRequest, PollWorkflowTaskQueueRequest,
+    RespondActivityTaskCompletedRequest, RespondWorkflowTaskCompletedRequest, StartWorkflowExecutionRequest,
 };
 
-use crate::grpc::{Answer, Call, Caller};
+use crate::grpc::{self, Call, Method};
+use crate::peers::Caller;
+use crate::run::{Awaited, Run};
 
 #[derive(Default)]
 pub(crate) struct Workflows {
-    runs: HashMap<Vec<u8>, Run>,
-    normal: Queue<PollWorkflowTaskQueueResponse>,
-    sticky: Queue<PollWorkflowTaskQueueResponse>,
-    activities: Queue<PollActivityTaskQueueResponse>,
+    /// Those that are closed stay, so that they can be read.
+    runs: Vec<Run>,
+    /// By workflow id.
+    numbers: HashMap<String, usize>,
+    normal: Queue,
+    sticky: Queue,
+    activities: Queue,
+    /// For the end of a run.
+    waiting: HashMap<usize, Caller>,
     /// Must be durable before the answers leave.
     pub(crate) unlogged: Vec<u8>,
-    pub(crate) answers: Vec<Answer>,
+    pub(crate) answers: Vec<(Caller, Bytes)>,
 }
 
+/// Runs and pollers, each with its identity: of either, or of none.
 #[derive(Default)]
-struct Run {
-    last_event_id: i64,
-    end: Queue<GetWorkflowExecutionHistoryResponse>,
-}
-
-/// Messages and those who wait for one: of either, or of none.
-#[derive(Default)]
-struct Queue<M> {
-    messages: VecDeque<M>,
-    callers: VecDeque<Caller>,
-}
-
-impl<M: Message> Queue<M> {
-    fn offer(&mut self, message: M) -> Option<Answer> {
-        self.messages.push_back(message);
-        Some(Answer::new(self.callers.pop_front()?, &self.messages.pop_front()?))
-    }
-
-    fn poll(&mut self, caller: Caller) -> Option<Answer> {
-        self.callers.push_back(caller);
-        let message = self.messages.pop_front()?;
-        Some(Answer::new(self.callers.pop_front()?, &message))
-    }
+struct Queue {
+    runs: VecDeque<usize>,
+    pollers: VecDeque<(Caller, String)>,
 }
 
 impl Workflows {
-    pub(crate) fn take(&mut self, Call { uri, message, caller }: Call) -> Result<()> {
-        let answer = match uri.path().rsplit('/').next().unwrap_or_default() {
-            "GetSystemInfo" => Some(Answer::new(caller, &())),
-            "PollActivityTaskQueue" => self.activities.poll(caller),
-            "PollWorkflowTaskQueue" => match PollWorkflowTaskQueueRequest::decode(message)?.task_queue {
-                Some(queue) if queue.kind() == TaskQueueKind::Sticky => self.sticky.poll(caller),
-                _ => self.normal.poll(caller),
-            },
-            "GetWorkflowExecutionHistory" => {
-                let id = GetWorkflowExecutionHistoryRequest::decode(message)?.execution.unwrap_or_default().workflow_id;
-                self.run(id.as_bytes())?.end.poll(caller).inspect(|_| drop(self.runs.remove(id.as_bytes())))
+    pub(crate) fn take(&mut self, Call { method, message }: Call, caller: Caller) -> Result<()> {
+        match method {
+            Method::Greet => self.answers.push((caller, grpc::body(&()))),
+            Method::Start => self.start(Message::decode(message)?, caller)?,
+            Method::PollWorkflowTask => {
+                let PollWorkflowTaskQueueRequest { task_queue, identity, .. } = Message::decode(message)?;
+                let is_sticky = task_queue.is_some_and(|queue| queue.kind() == TaskQueueKind::Sticky);
+                let queue = if is_sticky { &mut self.sticky } else { &mut self.normal };
+                queue.pollers.push_back((caller, identity));
             }
-            method => {
-                self.unlogged.extend_from_slice(&message);
-                self.answers.push(Answer::new(caller, &()));
-                match method {
-                    "StartWorkflowExecution" => self.start(Message::decode(message)?)?,
-                    "RespondWorkflowTaskCompleted" => self.complete_task(Message::decode(message)?)?,
-                    "RespondActivityTaskCompleted" => self.complete_activity(Message::decode(message)?)?,
-                    _ => bail!("{method} is no call of a workflow with activities"),
-                }
+            Method::PollActivity => {
+                let PollActivityTaskQueueRequest { identity, .. } = Message::decode(message)?;
+                self.activities.pollers.push_back((caller, identity));
             }
-        };
-        self.answers.extend(answer);
+            Method::CompleteWorkflowTask => {
+                let request = RespondWorkflowTaskCompletedRequest::decode(message)?;
+                let number = self.number_of(&request.task_token)?;
+                let awaited = self.runs[number].complete_workflow_task(request)?;
+                self.acknowledge(number, awaited, (caller, grpc::body(&())));
+            }
+            Method::CompleteActivity => {
+                let request = RespondActivityTaskCompletedRequest::decode(message)?;
+                let number = self.number_of(&request.task_token)?;
+                let awaited = self.runs[number].complete_activity(request);
+                self.acknowledge(number, awaited, (caller, grpc::body(&())));
+            }
+            Method::History => self.read(Message::decode(message)?, caller)?,
+        }
+        self.hand_out();
         Ok(())
     }
 
-    fn run(&mut self, id: &[u8]) -> Result<&mut Run> {
-        self.runs.get_mut(id).context("a workflow is asked for that is forgotten, or was never started")
+    fn number_of(&self, token: &[u8]) -> Result<usize> {
+        let number = usize::from_le_bytes(token.try_into()?);
+        (number < self.runs.len()).then_some(number).context("a token of no run")
     }
 
-    fn start(&mut self, request: StartWorkflowExecutionRequest) -> Result<Option<Answer>> {
-        let id = request.workflow_id.into_bytes();
-        let started = WorkflowExecutionStartedEventAttributes { input: request.input, ..Default::default() };
-        let run = self.runs.entry(id.clone()).or_default();
-        Ok(self.normal.offer(run.task(id, [Event::WorkflowExecutionStartedEventAttributes(started)])?))
+    fn start(&mut self, request: StartWorkflowExecutionRequest, caller: Caller) -> Result<()> {
+        let Entry::Vacant(entry) = self.numbers.entry(request.workflow_id.clone()) else {
+            bail!("{} is started twice", request.workflow_id)
+        };
+        let number = *entry.insert(self.runs.len());
+        let (run, answer) = Run::start(number, request);
+        self.runs.push(run);
+        self.acknowledge(number, Awaited::WorkflowTask, (caller, answer));
+        Ok(())
     }
 
-    fn complete_task(&mut self, mut request: RespondWorkflowTaskCompletedRequest) -> Result<Option<Answer>> {
-        let task_token = request.task_token;
-        match request.commands.pop().and_then(|command| command.attributes) {
-            Some(Command::ScheduleActivityTaskCommandAttributes(activity)) => {
-                let task = PollActivityTaskQueueResponse { task_token, input: activity.input, ..Default::default() };
-                Ok(self.activities.offer(task))
-            }
-            Some(Command::CompleteWorkflowExecutionCommandAttributes(done)) => {
-                let done = WorkflowExecutionCompletedEventAttributes { result: done.result, ..Default::default() };
-                let run = self.run(&task_token)?;
-                let history = Some(run.history([Event::WorkflowExecutionCompletedEventAttributes(done)]));
-                let answer = run.end.offer(GetWorkflowExecutionHistoryResponse { history, ..Default::default() });
-                Ok(answer.inspect(|_| drop(self.runs.remove(&task_token))))
-            }
-            _ => bail!("a workflow task neither asks for an activity nor ends its workflow"),
+    /// Of a call that has changed the run.
+    fn acknowledge(&mut self, number: usize, awaited: Awaited, answer: (Caller, Bytes)) {
+        let run = &mut self.runs[number];
+        run.log(&mut self.unlogged);
+        self.answers.push(answer);
+        match awaited {
+            Awaited::WorkflowTask => self.normal.runs.push_back(number),
+            Awaited::StickyTask => self.sticky.runs.push_back(number),
+            Awaited::Activity => self.activities.runs.push_back(number),
+            Awaited::Nothing => self.answers.extend(self.waiting.remove(&number).zip(run.end())),
         }
     }
 
-    fn complete_activity(&mut self, request: RespondActivityTaskCompletedRequest) -> Result<Option<Answer>> {
-        let completed = ActivityTaskCompletedEventAttributes { result: request.result, ..Default::default() };
-        let events = [
-            Event::WorkflowTaskCompletedEventAttributes(Default::default()),
-            Event::ActivityTaskScheduledEventAttributes(Default::default()),
-            Event::ActivityTaskStartedEventAttributes(Default::default()),
-            Event::ActivityTaskCompletedEventAttributes(completed),
+    /// One call has added one run or one poller at most.
+    fn hand_out(&mut self) {
+        type Start = fn(&mut Run, String) -> Bytes;
+        let queues: [(_, Start); 3] = [
+            (&mut self.normal, Run::start_workflow_task),
+            (&mut self.sticky, Run::start_workflow_task),
+            (&mut self.activities, Run::start_activity),
         ];
-        let task = self.run(&request.task_token)?.task(request.task_token, events)?;
-        Ok(self.sticky.offer(task))
-    }
-}
-
-impl Run {
-    fn history(&mut self, events: impl IntoIterator<Item = Event>) -> History {
-        let numbered = events.into_iter().map(|event| {
-            self.last_event_id += 1;
-            HistoryEvent { event_id: self.last_event_id, attributes: Some(event), ..Default::default() }
-        });
-        History { events: numbered.collect() }
+        for (Queue { runs, pollers }, start) in queues {
+            if let Some(&number) = runs.front()
+                && let Some((caller, identity)) = pollers.pop_front()
+            {
+                runs.pop_front();
+                self.answers.push((caller, start(&mut self.runs[number], identity)));
+            }
+        }
     }
 
-    /// The workflow task that tells these events.
-    fn task(&mut self, id: Vec<u8>, events: impl IntoIterator<Item = Event>) -> Result<PollWorkflowTaskQueueResponse> {
-        let own = [
-            Event::WorkflowTaskScheduledEventAttributes(Default::default()),
-            Event::WorkflowTaskStartedEventAttributes(Default::default()),
-        ];
-        let execution = WorkflowExecution { run_id: str::from_utf8(&id)?.to_owned(), ..Default::default() };
-        Ok(PollWorkflowTaskQueueResponse {
-            task_token: id,
-            workflow_execution: Some(execution),
-            history: Some(self.history(events.into_iter().chain(own))),
-            ..Default::default()
-        })
+    fn read(&mut self, request: GetWorkflowExecutionHistoryRequest, caller: Caller) -> Result<()> {
+        let wants_end = request.history_event_filter_type() == HistoryEventFilterType::CloseEvent;
+        let id = request.execution.unwrap_or_default().workflow_id;
+        let number = *self.numbers.get(&id).with_context(|| format!("{id} was never started"))?;
+        let run = &self.runs[number];
+        match if wants_end { run.end() } else { Some(run.whole_history()) } {
+            Some(body) => self.answers.push((caller, body)),
+            None => drop(self.waiting.insert(number, caller)),
+        }
+        Ok(())
     }
 }

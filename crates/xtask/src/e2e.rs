@@ -16,7 +16,7 @@ use crate::shell;
 mod official;
 pub(crate) mod ops;
 
-const SUITES: [&str; 7] = ["readme", "python", "cluster", "archive", "power", "counted", "go"];
+const SUITES: [&str; 8] = ["readme", "python", "cluster", "archive", "power", "counted", "floor", "go"];
 /// The languages that have scenarios, and the random programs.
 const SCENARIOS: [&str; 5] = ["python", "random", "typescript", "go", "java"];
 /// How long scenarios are begun anew while leaders are killed: the first falls after 5 s, most often a second one does.
@@ -76,6 +76,7 @@ pub(crate) fn e2e(names: &[String], mode: Option<Mode>, binary: Option<PathBuf>)
                 shell::need("valgrind", "--version", &["valgrind"])?;
                 python(&binary, "counted.py")?;
             }
+            "floor" => floor(&binary)?,
             "go" => go(&binary)?,
             _ => unreachable!("every suite is listed"),
         }
@@ -130,6 +131,12 @@ fn python(binary: &Path, script: &str) -> Result<()> {
     let interpreter = python_environment()?;
     let mut suite = Command::new(&interpreter);
     shell::run_suite(suite.arg(folder().join(script)).arg(binary).current_dir(shell::root()), SUITE_MAX)
+}
+
+fn floor(binary: &Path) -> Result<()> {
+    let mut suite = Command::new(python_environment()?);
+    suite.arg(folder().join("floor.py")).arg(binary).arg(shell::tested("floor")?);
+    shell::run_suite(suite.current_dir(shell::root()), SUITE_MAX)
 }
 
 /// With file systems of its own, of which nothing is left.

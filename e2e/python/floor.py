@@ -1,0 +1,50 @@
+"""Whether the floor (`crates/floor`) does the work that it is a yardstick for, and no more: its histories are the server's.
+
+    python3 e2e/python/floor.py BINARY FLOOR
+"""
+
+import asyncio
+import re
+import sys
+
+from temporalio.client import Client
+from temporalio.service import GrpcCompression
+
+from loads import bench, new_node
+from servers import Floor
+
+NAME = "yardstick"
+WORKFLOWS = 200
+LOAD = ["--name", NAME, "-c", "20", "--activities", "2", "--warmup", "0s", "--count", str(WORKFLOWS)]
+UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+
+
+async def history(address: str) -> list[str]:
+    """Of the first workflow, without what differs from run to run."""
+    client = await Client.connect(address, grpc_compression=GrpcCompression.NONE)
+    events = (await client.get_workflow_handle(f"{NAME}-0").fetch_history()).events
+    for event in events:
+        assert event.HasField("event_time"), event
+        event.ClearField("event_time")
+        if event.workflow_task_started_event_attributes.history_size_bytes:
+            event.workflow_task_started_event_attributes.history_size_bytes = 1
+    return [UUID.sub("an id", str(event)) for event in events]
+
+
+def main() -> None:
+    if len(sys.argv) != 3:
+        sys.exit(__doc__)
+    binary, program = sys.argv[1:]
+    with new_node(binary) as node:
+        bench(binary, node, LOAD)
+        expected = asyncio.run(history(node.address))
+    for nodes in (1, 3):
+        with Floor(program, nodes) as floor:
+            bench(binary, floor, LOAD)
+            for address in floor.addresses:
+                for event, of_server in zip(asyncio.run(history(address)), expected, strict=True):
+                    assert event == of_server, f"the floor has\n{event}\nand the server\n{of_server}"
+        print(f"floor of {nodes}: {WORKFLOWS} workflows are done, and the {len(expected)} events of the first are the server's")
+
+
+main()
