@@ -9,12 +9,10 @@ use api::internal::IndexRunIds;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::packed::Packed;
+use super::segment::first_row;
 
 /// Of the beginnings of a segment's hashes, for each row. One in so many is found in vain.
 const BEGINNINGS_PER_ROW: usize = 16;
-
-/// Of where a hash is. Each is off by about the root of what the one before was: 128 rows of a full segment, then 11, then 3.
-const GUESSES: usize = 3;
 
 /// Names a run within its namespace.
 #[derive(Clone, Copy, Debug)]
@@ -75,24 +73,9 @@ impl Runs {
         if !self.may_hold(name) {
             return None;
         }
-        let start = self.first_from(name.hash);
+        let start = first_row(0..self.hashes.rows(), |row| self.hashes.get(row) >= name.hash);
         let is_there = start < self.hashes.rows() && self.hashes.get(start) == name.hash;
         is_there.then(|| usize::try_from(self.rows.get(start)).unwrap_or(0))
-    }
-
-    /// The first of the hashes that is not less. They are spread evenly, so that how much one is off tells how far it is;
-    /// a binary search would wait for memory a dozen times.
-    fn first_from(&self, hash: u64) -> usize {
-        let rows = self.hashes.rows();
-        let Some(last) = rows.checked_sub(1) else { return 0 };
-        let (mut at, mut found) = (0_usize, 0);
-        for _ in 0..GUESSES {
-            let off = ((i128::from(hash) - i128::from(found)) * rows as i128) >> u64::BITS;
-            at = at.saturating_add_signed(off as isize).min(last);
-            found = self.hashes.get(at);
-        }
-        let start = at - (0..at).rev().take_while(|at| self.hashes.get(*at) >= hash).count();
-        start + (start..rows).take_while(|at| self.hashes.get(*at) < hash).count()
     }
 }
 
@@ -136,15 +119,6 @@ mod tests {
                 assert!(own.iter().enumerate().all(|(row, name)| runs.find(*name) == Some(row)));
                 assert!(names("another", 1, 1000).into_iter().all(|name| runs.find(name).is_none()));
             }
-        }
-    }
-
-    #[test]
-    fn hashes_that_are_not_spread_evenly_are_found_all_the_same() {
-        let hashes: Vec<u64> = (0..50).chain([70; 3]).chain(u64::MAX - 20..=u64::MAX).collect();
-        let runs = Runs::new(Packed::of(&hashes), Packed::of(&hashes), None);
-        for hash in hashes.iter().copied().chain([60, u64::MAX / 2]) {
-            assert_eq!(runs.first_from(hash), hashes.partition_point(|other| *other < hash));
         }
     }
 
