@@ -1,6 +1,7 @@
 """Whether the floor (`crates/floor`) does the work that it is a yardstick for, and no more: its histories are the server's.
 
-    python3 e2e/python/floor.py BINARY FLOOR
+    cargo xtask e2e floor
+    python3 e2e/python/floor.py BINARY FLOOR      with the SDK installed
 """
 
 import asyncio
@@ -15,7 +16,7 @@ from servers import Floor
 
 NAME = "yardstick"
 WORKFLOWS = 200
-LOAD = ["--name", NAME, "-c", "20", "--activities", "2", "--warmup", "0s", "--count", str(WORKFLOWS)]
+LOAD = ["--name", NAME, "--activities", "2", "--warmup", "0s"]
 UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
 
@@ -36,11 +37,12 @@ def main() -> None:
         sys.exit(__doc__)
     binary, program = sys.argv[1:]
     with new_node(binary) as node:
-        bench(binary, node, LOAD)
+        # One alone, so that no task times out on a busy machine.
+        bench(binary, node, [*LOAD, "-c", "1", "--count", "1"])
         expected = asyncio.run(history(node.address))
     for nodes in (1, 3):
         with Floor(program, nodes) as floor:
-            bench(binary, floor, LOAD)
+            bench(binary, floor, [*LOAD, "-c", "20", "--count", str(WORKFLOWS)])
             for address in floor.addresses:
                 for event, of_server in zip(asyncio.run(history(address)), expected, strict=True):
                     assert event == of_server, f"the floor has\n{event}\nand the server\n{of_server}"
