@@ -43,7 +43,9 @@ pub(crate) fn tested(program: &str) -> Result<PathBuf> {
 
 /// What users get.
 pub(crate) fn release_binary() -> Result<PathBuf> {
-    cargo(&["build", "--profile", "shipped", "--package", "server"])?;
+    /// See `docs/rfd/0021-inlining.md`. A profile cannot hold it, and among the flags of the workspace it would slow down every build.
+    const INLINING: &str = "-Cllvm-args=--inline-threshold=700";
+    cargo(&["rustc", "--profile", "shipped", "--package", "server", "--bin", "perpetuo", "--", INLINING])?;
     Ok(target().join("shipped").join("perpetuo"))
 }
 
