@@ -1,4 +1,5 @@
-"""Whether the floor (`crates/floor`) does the work that it is a yardstick for, and no more: its histories are the server's.
+"""Whether the floor (`crates/floor`) does the work that it is a yardstick for, and no more: its histories are the server's, and it
+acknowledges nothing that a majority has not synced.
 
     cargo xtask e2e floor
     python3 e2e/python/floor.py BINARY FLOOR      with the SDK installed
@@ -8,8 +9,9 @@ import asyncio
 import re
 import sys
 
+from temporalio.api.workflowservice.v1 import StartWorkflowExecutionRequest
 from temporalio.client import Client
-from temporalio.service import GrpcCompression
+from temporalio.service import GrpcCompression, RPCError
 
 from loads import bench, new_node
 from servers import Floor
@@ -32,6 +34,17 @@ async def history(address: str) -> list[str]:
     return [UUID.sub("an id", str(event)) for event in events]
 
 
+async def acknowledges(floor: Floor) -> bool:
+    """A start, at its leader. A node whose sync fails ends, so that there is no need to wait for an answer that does not come."""
+    client = await Client.connect(floor.addresses[-1], grpc_compression=GrpcCompression.NONE)
+    start = StartWorkflowExecutionRequest(workflow_id="synced", workflow_type={"name": NAME}, task_queue={"name": NAME})
+    try:
+        await client.workflow_service.start_workflow_execution(start, retry=False)
+    except RPCError:
+        return False
+    return True
+
+
 def main() -> None:
     if len(sys.argv) != 3:
         sys.exit(__doc__)
@@ -46,7 +59,12 @@ def main() -> None:
             for address in floor.addresses:
                 for event, of_server in zip(asyncio.run(history(address)), expected, strict=True):
                     assert event == of_server, f"the floor has\n{event}\nand the server\n{of_server}"
+            assert asyncio.run(acknowledges(floor))
         print(f"floor of {nodes}: {WORKFLOWS} workflows are done, and the {len(expected)} events of the first are the server's")
+    for nodes, failing in ((1, (0,)), (3, (2,)), (3, (0, 1))):
+        with Floor(program, nodes, failing) as floor:
+            assert not asyncio.run(acknowledges(floor)), f"a start is acknowledged although nodes {failing} of {nodes} cannot sync"
+    print("floor: nothing is acknowledged without a sync of the leader, or without one of a follower")
 
 
 main()

@@ -16,6 +16,8 @@ import time
 PORTS = range(20_000, 32_000)
 # Processes that run side by side begin so far apart.
 candidates = itertools.count(os.getpid() * 251)
+# Before a program. With `-D` that is the process that was started, and not its child.
+FAILING_SYNCS = ("strace", "-D", "-f", "-o", "/dev/null", "-e", "trace=fdatasync", "-e", "inject=fdatasync:error=EIO")
 
 
 def free_port() -> int:
@@ -104,9 +106,11 @@ class DevServer:
 class Floor:
     """Nodes of the yardstick, `crates/floor`. The last one leads."""
 
-    def __init__(self, program: str, nodes: int) -> None:
+    def __init__(self, program: str, nodes: int, failing: tuple[int, ...] = ()) -> None:
+        """No sync succeeds at the nodes with the `failing` numbers, which count from 0."""
         self.program = program
         self.nodes = nodes
+        self.failing = failing
         self.addresses: list[str] = []
         self.pids: list[int] = []
 
@@ -116,7 +120,8 @@ class Floor:
             followers = [f"127.0.0.1:{free_port()}" for _ in range(self.nodes - 1)]
             for number, role in enumerate([*(["--follow", address] for address in followers), followers]):
                 port = free_port()
-                process = stack.enter_context(subprocess.Popen([self.program, f"127.0.0.1:{port}", f"{folder}/{number}", *role]))
+                command = [*(FAILING_SYNCS if number in self.failing else ()), self.program, f"127.0.0.1:{port}", f"{folder}/{number}", *role]
+                process = stack.enter_context(subprocess.Popen(command, stderr=subprocess.DEVNULL if self.failing else None))
                 self.addresses.append(f"127.0.0.1:{port}")
                 self.pids.append(process.pid)
                 stack.callback(process.kill)

@@ -44,8 +44,8 @@ pub(crate) enum Method {
 }
 
 impl Method {
-    /// Each at the place of its number.
-    pub(crate) const ALL: [(Self, &str); 7] = [
+    /// With the ends of their paths.
+    const ALL: [(Self, &str); 7] = [
         (Self::Greet, "/GetSystemInfo"),
         (Self::Start, "/StartWorkflowExecution"),
         (Self::PollWorkflowTask, "/PollWorkflowTaskQueue"),
@@ -54,6 +54,10 @@ impl Method {
         (Self::CompleteActivity, "/RespondActivityTaskCompleted"),
         (Self::History, "/GetWorkflowExecutionHistory"),
     ];
+
+    pub(crate) fn of_number(number: u8) -> Option<Self> {
+        Self::ALL.into_iter().map(|(method, _)| method).find(|method| *method as u8 == number)
+    }
 }
 
 /// The calls of all who connect, for as long as `tasks` live.
@@ -85,7 +89,7 @@ async fn serve(mut socket: TcpStream, requests: Sender<Unread>) -> anyhow::Resul
     Ok(())
 }
 
-/// `None` when the client has left, or asks for what no workflow with activities needs: then its stream is reset.
+/// `None` when the client has left, compresses, or asks for what no workflow with activities needs: then its stream is reset.
 async fn read((request, client): Unread) -> Option<(Call, Client)> {
     let (head, mut body) = request.into_parts();
     let (method, _) = Method::ALL.into_iter().find(|(_, end)| head.uri.path().ends_with(end))?;
@@ -94,7 +98,8 @@ async fn read((request, client): Unread) -> Option<(Call, Client)> {
         bytes.put(chunk.ok()?);
     }
     body.flow_control().release_capacity(bytes.len()).ok()?;
-    Some((Call { method, message: Bytes::from(bytes).slice(PREFIX_BYTES..) }, client))
+    let is_plain = matches!(bytes.first_chunk::<PREFIX_BYTES>(), Some([0, ..]));
+    is_plain.then(|| (Call { method, message: Bytes::from(bytes).slice(PREFIX_BYTES..) }, client))
 }
 
 /// The body of an answer.

@@ -2,7 +2,7 @@
 //! the libraries of the server. What it costs, no change of the server's own work can save.
 //!
 //! It does what no server can do without. Its histories are whole, and a majority has synced what it acknowledges. Any node takes
-//! a call; one leads, and the others pass theirs on. `e2e/python/floor.py` holds its histories against the server's.
+//! a call; one leads, and the others pass theirs on. `e2e/python/floor.py` holds it to that.
 //!
 //! It is no server. It checks nothing, has no timeouts, no state on disk, no lists, no metrics and no elections, and never reads its
 //! log. One thread of the leader does everything, so that none has to be woken:
@@ -22,7 +22,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::pin::pin;
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use clap::Parser;
 use futures_util::{StreamExt as _, stream};
 use tokio::task::JoinSet;
@@ -54,6 +54,8 @@ struct Args {
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
     let args = Args::parse();
+    // Of more, the fastest one would make no majority.
+    ensure!(matches!(args.followers.len(), 0 | 2), "a leader has no followers or two, not {}", args.followers.len());
     let log = Log::create(&args.log)?;
     match args.follow {
         Some(peer_address) => follower::follow(args.address, peer_address, log).await,

@@ -54,6 +54,7 @@ pub(crate) fn framed(socket: TcpStream) -> io::Result<(Frames, Outbox)> {
     ))
 }
 
+/// What [`Frames`] reads. Its codec writes only what is in one piece, which would be one more copy.
 pub(crate) fn put_frame(out: &mut Vec<u8>, parts: &[&[u8]]) {
     out.put_u32(parts.iter().map(|part| part.len() as u32).sum());
     parts.iter().for_each(|part| out.extend_from_slice(part));
@@ -119,6 +120,6 @@ impl Followers {
 
 fn passed_on(follower: usize, mut frame: BytesMut) -> Result<(Call, Caller)> {
     let number = frame.try_get_u32()?;
-    let (method, _) = *Method::ALL.get(usize::from(frame.try_get_u8()?)).context("there is no such method")?;
+    let method = Method::of_number(frame.try_get_u8()?).context("there is no such method")?;
     Ok((Call { method, message: frame.freeze() }, Caller::At { follower, number }))
 }

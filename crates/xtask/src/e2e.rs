@@ -134,6 +134,7 @@ fn python(binary: &Path, script: &str) -> Result<()> {
 }
 
 fn floor(binary: &Path) -> Result<()> {
+    shell::need("strace", "-V", &["strace"])?;
     let mut suite = Command::new(python_environment()?);
     suite.arg(folder().join("floor.py")).arg(binary).arg(shell::tested("floor")?);
     shell::run_suite(suite.current_dir(shell::root()), SUITE_MAX)
