@@ -322,21 +322,27 @@ impl Leader {
         let role = self.context.group.role();
         let mut news = news::of(&self.context, tenure, shutdown);
         let mut alarm = pin!(sleep_until(Instant::now()));
+        // Between two pieces of chores the runtime gets to its sockets and timers. It counts tasks and not their time,
+        // so that it would go on for hundreds of pieces. In a set the yield has its own waker: no commit cuts it short.
+        let mut breather = FuturesUnordered::new();
         loop {
             self.end_pause();
             // Or a flood of due timers takes each place in the pipeline as it comes free, and no request gets one.
             let gives_way = pulled.is_empty() && !inputs.is_empty();
-            let wake = match self.turn(pulled, self.has_room() && !gives_way) {
-                Ok(wake) => wake,
+            match self.turn(pulled, self.has_room() && !gives_way && breather.is_empty()) {
+                Ok(true) => breather.push(yield_now()),
+                Ok(false) => {}
                 Err(stop) => return stop,
-            };
+            }
             let is_leading = |role: &Role| matches!(role, Role::Leader { term, ready: true } if *term == self.term);
             if !is_leading(&role.borrow()) {
                 return Stop::Role;
             }
             let may_pull = self.has_room();
+            let may_search = may_pull && breather.is_empty();
             let pull_max = self.context.config.batch_inputs_max;
             let awaited = self.search.awaited();
+            let wake = self.next_wake();
             tokio::select! {
                 biased;
                 Some(news) = news.next() => match news {
@@ -371,6 +377,7 @@ impl Leader {
                         return stop;
                     }
                 }
+                Some(()) = breather.next(), if !breather.is_empty() => {}
                 _ = inputs.recv_many(pulled, pull_max), if may_pull => {
                     // Whoever else is ready to run may want to ask, too: what is written together costs less.
                     yield_now().await;
@@ -379,8 +386,8 @@ impl Leader {
                     pulled.reverse();
                 }
                 // After the requests: the search gives way to them, and this stays ready until it has begun.
-                () = self.context.group.applied(awaited.unwrap_or(0)), if may_pull && awaited.is_some() => {}
-                () = rest_until(wake, alarm.as_mut()) => {}
+                () = self.context.group.applied(awaited.unwrap_or(0)), if awaited.is_some() && may_search => {}
+                () = rest_until(wake, alarm.as_mut()), if breather.is_empty() => {}
             }
         }
     }
@@ -395,8 +402,8 @@ impl Leader {
     }
 
     /// Everything that can be done now: requests, the last of `pulled` first, and a piece of the chores, which nobody
-    /// has asked for. Returns when to look again at the latest.
-    fn turn(&mut self, pulled: &mut Vec<Input>, with_chores: bool) -> Result<Option<Instant>, Stop> {
+    /// has asked for. Says whether there is another piece.
+    fn turn(&mut self, pulled: &mut Vec<Input>, with_chores: bool) -> Result<bool, Stop> {
         self.note_applied();
         self.verify().or_else(|fault| match fault {
             Fault::Stop(stop) => Err(stop),
@@ -426,7 +433,7 @@ impl Leader {
         self.plan_search();
         self.schedules.evict(self.applied_seq);
         self.batches.evict(self.applied_seq);
-        Ok(if has_more { None } else { Some(self.next_wake()) })
+        Ok(has_more)
     }
 
     fn evaluate(&mut self, input: Input) -> Result<(), Stop> {
@@ -649,8 +656,7 @@ fn proved(result: &Result<(), ProposeError>, answers: Vec<Pending>) {
 }
 
 /// One alarm serves all turns: putting it off costs next to nothing, unlike setting a new one.
-async fn rest_until(wake: Option<Instant>, mut alarm: Pin<&mut Sleep>) {
-    let Some(at) = wake else { return yield_now().await };
-    alarm.as_mut().reset(at);
+async fn rest_until(wake: Instant, mut alarm: Pin<&mut Sleep>) {
+    alarm.as_mut().reset(wake);
     alarm.await;
 }

@@ -80,6 +80,35 @@ fn requests_are_answered_while_a_flood_of_runs_is_removed() {
     });
 }
 
+/// A task that yields goes on when the runtime has looked at its sockets.
+#[test]
+fn sockets_are_looked_at_after_each_piece_of_a_flood() {
+    const RUNS: usize = 200;
+    let mut world = World::new();
+    world.retention = RETENTION;
+    world.config.deletions_per_batch_max = 1;
+    world.config.verify_rows = false;
+    world.live(async |life| {
+        for number in 0..RUNS {
+            life.client.start(&format!("w{number}")).await;
+            life.client.terminate(&format!("w{number}")).await.unwrap();
+        }
+    });
+    world.ahead_millis.store(3 * RETENTION.as_secs() * 1000, Ordering::Relaxed);
+    world.live(async |_| {
+        // Each run is read before it is removed.
+        let read = || world.counts.state_reads.load(Ordering::Relaxed);
+        let mut pieces = Vec::new();
+        for _ in 0..10 * RUNS {
+            let before = read();
+            tokio::task::yield_now().await;
+            pieces.push(read() - before);
+        }
+        assert!(pieces.iter().sum::<usize>() > RUNS / 2, "the flood was not seen");
+        assert_eq!(pieces.iter().max(), Some(&2), "one for each shard");
+    });
+}
+
 #[test]
 fn a_timer_does_not_wait_for_the_removals_that_an_outage_has_piled_up() {
     let mut world = World::new();
