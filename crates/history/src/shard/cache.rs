@@ -19,6 +19,10 @@ use crate::table::timer::WakeUp;
 /// Entries looked at in one eviction, unless more have come since the last: a cache full of pinned runs costs little,
 /// and none is filled faster than it is emptied.
 const EVICTION_PROBES: usize = 32;
+/// Of cold runs, in one eviction: a queue that is cut makes thousands at once, and requests wait.
+const COLD_PROBES_MAX: usize = 1024;
+/// A larger run is kept although a task of it waits for long. It may have many more, and would be read again for each.
+const SMALL_BYTES_MAX: usize = 32 << 10;
 /// What an entry costs beside its rows.
 const ENTRY_BYTES: usize = 2048;
 /// A row in memory is larger than its encoding.
@@ -131,7 +135,7 @@ struct Current {
 
 pub(super) struct Cache {
     runs_max: usize,
-    closed_runs_max: usize,
+    cold_runs_max: usize,
     bytes_max: usize,
     /// Boxed: entries are large, and a map that grows moves all of them.
     runs: foldhash::HashMap<RunKey, Box<Entry>>,
@@ -139,11 +143,11 @@ pub(super) struct Cache {
     order: BTreeMap<u64, RunKey>,
     bytes: usize,
     clock: u64,
-    /// Runs that are closed or deleted, oldest first. Some may be gone.
-    closed: VecDeque<RunKey>,
-    /// How many were inserted, and how many were added to `closed`, since the last eviction.
+    /// Runs that hardly anybody will ask for, oldest first. Some may be gone.
+    cold: VecDeque<RunKey>,
+    /// How many were inserted, and how many were added to `cold`, that no eviction has made up for.
     newly_inserted: usize,
-    newly_closed: usize,
+    newly_cold: usize,
     currents: foldhash::HashMap<WorkflowKey, Current>,
     currents_order: VecDeque<(u64, WorkflowKey)>,
 }
@@ -152,15 +156,15 @@ impl Cache {
     pub(super) fn new(config: &Config) -> Self {
         Self {
             runs_max: config.cache_runs_max,
-            closed_runs_max: config.cache_closed_runs_max,
+            cold_runs_max: config.cache_cold_runs_max,
             bytes_max: config.cache_bytes_max,
             runs: HashMap::default(),
             order: BTreeMap::new(),
             bytes: 0,
             clock: 0,
-            closed: VecDeque::new(),
+            cold: VecDeque::new(),
             newly_inserted: 0,
-            newly_closed: 0,
+            newly_cold: 0,
             currents: HashMap::default(),
             currents_order: VecDeque::new(),
         }
@@ -218,10 +222,21 @@ impl Cache {
         self.runs.insert(run, Box::new(entry));
     }
 
-    /// The run is closed or deleted: hardly anybody will ask for it for long.
-    pub(super) fn note_closed(&mut self, run: &RunKey) {
-        self.closed.push_back(run.clone());
-        self.newly_closed += 1;
+    /// The run is closed or deleted, for example: hardly anybody will ask for it for long.
+    pub(super) fn note_cold(&mut self, run: &RunKey) {
+        // Should they come faster than they go, the rest leaves like any other run.
+        if self.cold.len() < self.cold_runs_max + self.runs_max {
+            self.cold.push_back(run.clone());
+            self.newly_cold += 1;
+        }
+    }
+
+    /// A task of the run is so far back in its queue that the run would be pushed out before its turn, and would push
+    /// out others meanwhile.
+    pub(super) fn note_left(&mut self, run: &RunKey) {
+        if self.runs.get(run).is_some_and(|entry| entry.bytes() <= SMALL_BYTES_MAX) {
+            self.note_cold(run);
+        }
     }
 
     /// `Some(None)`: there is surely no current run.
@@ -250,18 +265,16 @@ impl Cache {
                 entry.place = self.clock;
                 self.order.insert(self.clock, run);
             } else {
-                let state = self.remove(&run).filter(|entry| entry.pending.wants_list).and_then(|entry| entry.state);
-                unlisted.extend(state.map(|state| (run, state)));
+                unlisted.extend(self.let_go(run));
             }
         }
-        let probes = EVICTION_PROBES.max(mem::take(&mut self.newly_closed));
-        for _ in 0..probes.min(self.closed.len().saturating_sub(self.closed_runs_max)) {
-            let Some(run) = self.closed.pop_front() else { break };
+        let probes = self.newly_cold.clamp(EVICTION_PROBES, COLD_PROBES_MAX);
+        self.newly_cold = self.newly_cold.saturating_sub(probes);
+        for _ in 0..probes.min(self.cold.len().saturating_sub(self.cold_runs_max)) {
+            let Some(run) = self.cold.pop_front() else { break };
             match self.runs.get(&run) {
-                Some(entry) if entry.may_go(applied_seq) => {
-                    self.remove(&run);
-                }
-                Some(_) => self.closed.push_back(run),
+                Some(entry) if entry.may_go(applied_seq) => unlisted.extend(self.let_go(run)),
+                Some(_) => self.cold.push_back(run),
                 None => {}
             }
         }
@@ -275,6 +288,12 @@ impl Cache {
             }
         }
         unlisted
+    }
+
+    /// With its state, if its PENDING row wants a list.
+    fn let_go(&mut self, run: RunKey) -> Option<(RunKey, Arc<State>)> {
+        let entry = self.remove(&run).filter(|entry| entry.pending.wants_list)?;
+        Some((run, entry.state?))
     }
 
     fn remove(&mut self, run: &RunKey) -> Option<Box<Entry>> {
@@ -299,17 +318,32 @@ mod tests {
 
     #[test]
     fn as_many_go_in_a_turn_as_have_come() {
-        let mut cache = Cache::new(&Config { cache_runs_max: 200, cache_closed_runs_max: 2, ..Config::default() });
+        let mut cache = Cache::new(&Config { cache_runs_max: 200, cache_cold_runs_max: 2, ..Config::default() });
         for number in 0..500 {
             cache.insert(run(number), Entry::new(Some(Arc::default())));
         }
         cache.evict(0);
         assert_eq!(kept(&cache, 500), (300..500).collect::<Vec<_>>());
         for number in 300..500 {
-            cache.note_closed(&run(number));
+            cache.note_cold(&run(number));
         }
         cache.evict(0);
         assert_eq!(kept(&cache, 500), [498, 499]);
+    }
+
+    #[test]
+    fn small_runs_whose_tasks_are_left_go_a_piece_at_a_time() {
+        const RUNS: usize = 2 * COLD_PROBES_MAX;
+        let mut cache = Cache::new(&Config { cache_cold_runs_max: 0, ..Config::default() });
+        for number in 0..=RUNS {
+            let mut entry = Entry::new(Some(Arc::default()));
+            entry.pending = PendingRow::EMPTY;
+            entry.rows_bytes = if number == 0 { SMALL_BYTES_MAX } else { 100 };
+            cache.insert(run(number), entry);
+            cache.note_left(&run(number));
+        }
+        assert_eq!([(); 3].map(|()| cache.evict(0).len()), [COLD_PROBES_MAX, COLD_PROBES_MAX, 0]);
+        assert_eq!(kept(&cache, RUNS + 1), [0]);
     }
 
     #[test]
@@ -329,7 +363,7 @@ mod tests {
 
     #[test]
     fn closed_runs_go_before_open_ones() {
-        let mut cache = Cache::new(&Config { cache_closed_runs_max: 2, ..Config::default() });
+        let mut cache = Cache::new(&Config { cache_cold_runs_max: 2, ..Config::default() });
         for number in 0..6 {
             let mut entry = Entry::new(Some(Arc::default()));
             // The last write to run 2 is not applied yet.
@@ -337,7 +371,7 @@ mod tests {
             cache.insert(run(number), entry);
         }
         for number in 1..6 {
-            cache.note_closed(&run(number));
+            cache.note_cold(&run(number));
         }
         for _ in 0..3 {
             cache.evict(8);
@@ -345,8 +379,8 @@ mod tests {
         assert_eq!(kept(&cache, 6), [0, 2, 5]);
         cache.evict(9);
         assert_eq!(kept(&cache, 6), [0, 2, 5], "two may stay");
-        cache.note_closed(&run(6));
+        cache.note_cold(&run(6));
         cache.evict(9);
-        assert_eq!(cache.closed.len(), 2);
+        assert_eq!(cache.cold.len(), 2);
     }
 }

@@ -117,8 +117,8 @@ fn short(name: &str, prefix: &str) -> String {
     words.map(|word| [&word[..word.len().min(1)], &word[word.len().min(1)..].to_lowercase()].concat()).collect()
 }
 
-pub(super) fn task_name(kind: i32) -> &'static str {
-    if kind == i32::from(TaskKind::Activity) { "TransferActiveTaskActivity" } else { "TransferActiveTaskWorkflowTask" }
+pub(super) fn task_name(kind: TaskKind) -> &'static str {
+    if kind == TaskKind::Activity { "TransferActiveTaskActivity" } else { "TransferActiveTaskWorkflowTask" }
 }
 
 pub(super) fn errand_name(errand: Errand) -> &'static str {

@@ -8,11 +8,14 @@
 //! One offer per partition is under way at a time, so tasks keep their order: by priority,
 //! then by age. What matching refuses waits here, and beyond a bound in the PENDING rows only.
 //! No queue may fill the room: at the bound, the longest leave the newest of their tasks to the
-//! rows, so that a queue without workers never holds up another. Once they have lost half of what
-//! they kept they are refilled: rows are read until they have as much again.
+//! rows, and their runs leave the cache: a queue without workers never holds up another. Once they
+//! have lost half of what they kept they are refilled: rows are read until they have as much again.
 //!
 //! A partition that was loaded anew has lost what it had accepted. Its answers say so; where
 //! tasks are out and nothing is offered, it is asked now and then.
+
+mod queue;
+mod task;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,57 +24,24 @@ use std::time::Duration;
 use api::Error;
 use api::internal::matching_request::Request;
 use api::internal::matching_response::Response;
-use api::internal::{MatchingRequest, MatchingResponse, OfferTasks, PartitionKey, ShardBacklog, TaskKind, TaskRef};
-use base::NamespaceId;
+use api::internal::{MatchingRequest, MatchingResponse, OfferTasks, TaskKind, TaskRef};
 use execution::workflow::Task;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use tokio::time::Instant;
 
+use self::queue::{Cut, Place, Queue};
+use self::task::TaskKey;
+pub(super) use self::task::{QueueKey, Waiting};
 use super::Context;
 use super::count;
 use super::waiting::Aim;
-use super::worker::run_of;
 use crate::run::RunKey;
 
 /// Starts seen of a refused partition after which it is worth another offer.
 const FREED_BEFORE_OFFER: usize = 16;
 /// Until a namespace is looked for again that this node does not know.
 const NAMESPACE_RETRY: Duration = Duration::from_secs(1);
-const DEFAULT_PRIORITY: i32 = 3;
-
-/// A task queue as the shard sees it; ordered, so that a run of the loop is reproducible.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) struct QueueKey {
-    pub(super) namespace_id: NamespaceId,
-    pub(super) task_queue: String,
-    pub(super) kind: i32,
-    pub(super) is_sticky: bool,
-}
-
-impl QueueKey {
-    pub(super) fn partition(&self) -> PartitionKey {
-        PartitionKey {
-            namespace_id: self.namespace_id.as_str().to_owned(),
-            task_queue: self.task_queue.clone(),
-            kind: self.kind,
-            partition: 0,
-            sticky: self.is_sticky,
-        }
-    }
-}
-
-/// Which attempt of which task.
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
-struct TaskKey {
-    run: RunKey,
-    kind: i32,
-    scheduled_event_id: i64,
-    stamp: i64,
-}
-
-/// Where a task stands: by priority, then by arrival.
-type Place = (i32, u64);
 
 /// Where a task is that was pushed and not started.
 struct Standing {
@@ -80,122 +50,17 @@ struct Standing {
     place: Option<Place>,
 }
 
-/// Some tasks of a queue are in the PENDING rows only.
-#[derive(Clone, Copy)]
-struct Cut {
-    /// How many stayed here.
-    kept: usize,
-    /// None of the others is more urgent than this.
-    priority: i32,
-}
-
-impl Cut {
-    fn and(self, other: Option<Self>) -> Self {
-        other
-            .map_or(self, |other| Self { kept: self.kept.min(other.kept), priority: self.priority.min(other.priority) })
-    }
-}
-
-#[derive(Default)]
-struct Queue {
-    waiting: BTreeMap<Place, TaskRef>,
-    /// How many wait, by priority.
-    counts: BTreeMap<i32, u64>,
-    /// The offer under way, if there is one; an empty one is a question.
-    offered: Option<Vec<Place>>,
-    /// Until then only starts of its tasks make another offer worth while.
-    blocked_until: Option<Instant>,
-    /// Starts of its tasks since matching last refused some.
-    freed: usize,
-    /// Matching did not take all of the last offer.
-    was_refused: bool,
-    /// Accepted by matching and not started yet, by count.
-    out: usize,
-    /// Under which load of the partition those were accepted.
-    generation: u64,
-    /// When matching last said anything.
-    heard: Option<Instant>,
-    cut: Option<Cut>,
-}
-
-impl Queue {
-    /// Nothing waits, nothing is out, and nothing is about to happen.
-    fn is_idle(&self) -> bool {
-        self.waiting.is_empty()
-            && self.out == 0
-            && self.offered.is_none()
-            && self.blocked_until.is_none()
-            && self.cut.is_none()
-    }
-
-    /// What is refused was copied and sent in vain. A partition that was full has room for what was started since, of
-    /// this shard and of others; should it take all, a whole offer follows at once.
-    fn worth_offering(&self) -> usize {
-        if self.was_refused { 2 * self.freed + 1 } else { usize::MAX }
-    }
-
-    /// Leaves a new task to the PENDING rows if it comes after some that are there only, and says so.
-    fn leaves(&mut self, priority: i32) -> bool {
-        let is_last = self.waiting.last_key_value().is_some_and(|(last, _)| priority >= last.0);
-        let Some(cut) = self.cut.as_mut().filter(|_| is_last) else { return false };
-        cut.priority = cut.priority.min(priority);
-        true
-    }
-
-    /// As many wait as were kept, and none in the rows would go before them.
-    fn has_enough(&self, cut: Cut) -> bool {
-        self.counts.range(..=cut.priority).map(|(_, count)| count).sum::<u64>() >= cut.kept as u64
-    }
-
-    /// Half of what was kept is gone: time to look for the rest.
-    fn wants_more(&self) -> bool {
-        self.cut.is_some_and(|cut| self.waiting.len() * 2 < cut.kept)
-    }
-
-    fn push(&mut self, place: Place, reference: TaskRef) {
-        *self.counts.entry(place.0).or_default() += 1;
-        self.waiting.insert(place, reference);
-    }
-
-    fn remove(&mut self, place: &Place) -> Option<TaskRef> {
-        let reference = self.waiting.remove(place)?;
-        if let Some(count) = self.counts.get_mut(&place.0) {
-            *count -= 1;
-            if *count == 0 {
-                self.counts.remove(&place.0);
-            }
-        }
-        Some(reference)
-    }
-
-    /// What waits behind the tasks that are offered.
-    fn backlog(&self, offered: &[Place]) -> Vec<ShardBacklog> {
-        let mut backlog = Vec::new();
-        for (&priority, &count) in &self.counts {
-            let offered = offered.iter().filter(|place| place.0 == priority);
-            let behind = offered.clone().next_back().map_or(0, |place| place.1 + 1);
-            let count = count - offered.count() as u64;
-            if count > 0 {
-                let oldest = self.waiting.range((priority, behind)..).next();
-                let oldest = oldest.and_then(|(_, reference)| reference.scheduled_time);
-                backlog.push(ShardBacklog { priority_key: priority, count, oldest });
-            }
-        }
-        backlog
-    }
-}
-
 /// What came of an offer.
 pub(super) struct Offered {
-    queue: QueueKey,
+    queue: Arc<QueueKey>,
     result: Result<MatchingResponse, Error>,
 }
 
 pub(super) struct Dispatch {
-    queues: BTreeMap<QueueKey, Queue>,
+    queues: BTreeMap<Arc<QueueKey>, Queue>,
     /// Queues that may have something to offer.
-    ready: BTreeSet<QueueKey>,
-    blocked: BTreeSet<(Instant, QueueKey)>,
+    ready: BTreeSet<Arc<QueueKey>>,
+    blocked: BTreeSet<(Instant, Arc<QueueKey>)>,
     /// Waiting here or in matching. Its order is never seen.
     outstanding: foldhash::HashMap<TaskKey, Standing>,
     waiting: usize,
@@ -207,9 +72,11 @@ pub(super) struct Dispatch {
     /// A queue with more tasks there has room again.
     wants_more: bool,
     /// Queues whose rows are being read, and how they were cut before. Meanwhile they take all that comes.
-    refilling: BTreeMap<QueueKey, Cut>,
+    refilling: BTreeMap<Arc<QueueKey>, Cut>,
+    /// Runs of which a task was left to the rows, since the last time that this was asked.
+    left: Vec<RunKey>,
     /// Whose partition lost tasks that it had accepted.
-    lost: BTreeSet<QueueKey>,
+    lost: BTreeSet<Arc<QueueKey>>,
     /// When partitions that were silent are asked again.
     next_check: Option<Instant>,
     pub(super) offers: FuturesUnordered<BoxFuture<'static, Offered>>,
@@ -228,6 +95,7 @@ impl Dispatch {
             overflowed: false,
             wants_more: false,
             refilling: BTreeMap::new(),
+            left: Vec::new(),
             lost: BTreeSet::new(),
             next_check: None,
             offers: FuturesUnordered::new(),
@@ -236,15 +104,14 @@ impl Dispatch {
 
     /// Takes the task, unless it is known already or there is no room.
     pub(super) fn push(&mut self, run: &RunKey, task: &Task, tasks_max: usize) {
-        let (queue, reference) = describe(run, task);
-        self.take(run, queue, reference, tasks_max);
+        self.take(self.key_of(run, task), Waiting::of(run, task), tasks_max);
     }
 
     /// The same for one from the rows. Only these end a refill: new ones must not keep it from getting anywhere.
     pub(super) fn push_found(&mut self, run: &RunKey, task: &Task, tasks_max: usize) {
-        let (queue, reference) = describe(run, task);
-        let Some(&before) = self.refilling.get(&queue) else { return self.take(run, queue, reference, tasks_max) };
-        self.take(run, queue.clone(), reference, tasks_max);
+        let queue = self.key_of(run, task);
+        self.take(Arc::clone(&queue), Waiting::of(run, task), tasks_max);
+        let Some(&before) = self.refilling.get(&queue) else { return };
         if let Some(state) = self.queues.get_mut(&queue)
             && let cut = before.and(state.cut)
             && state.has_enough(cut)
@@ -254,24 +121,30 @@ impl Dispatch {
         }
     }
 
-    fn take(&mut self, run: &RunKey, queue: QueueKey, reference: TaskRef, tasks_max: usize) {
-        let key = key_of(run, queue.kind, &reference);
-        if self.outstanding.contains_key(&key) {
+    /// All tasks of a queue share it.
+    fn key_of(&self, run: &RunKey, task: &Task) -> Arc<QueueKey> {
+        let key = QueueKey::of(run, task);
+        self.queues.get_key_value(&key).map_or_else(|| Arc::new(key), |(known, _)| Arc::clone(known))
+    }
+
+    fn take(&mut self, queue: Arc<QueueKey>, task: Waiting, tasks_max: usize) {
+        if self.outstanding.contains_key(&task.key) {
             return;
         }
-        if !self.keeps(&queue, priority_of(&reference), tasks_max) {
+        if !self.keeps(&queue, task.priority(), tasks_max) {
+            self.left.push(task.key.run);
             return;
         }
         self.last_place += 1;
-        let place = (priority_of(&reference), self.last_place);
-        self.outstanding.insert(key, Standing { queue: Arc::new(queue.clone()), place: Some(place) });
-        let state = self.queues.entry(queue.clone()).or_default();
+        let place = (task.priority(), self.last_place);
+        self.outstanding.insert(task.key.clone(), Standing { queue: Arc::clone(&queue), place: Some(place) });
+        let state = self.queues.entry(Arc::clone(&queue)).or_default();
         // Tasks that matching has no room for must not hold up more urgent ones.
         let overtakes = state.waiting.first_key_value().is_some_and(|(first, _)| place.0 < first.0);
-        state.push(place, reference);
+        state.push(place, task);
         self.waiting += 1;
         if overtakes && let Some(until) = state.blocked_until.take() {
-            self.blocked.remove(&(until, queue.clone()));
+            self.blocked.remove(&(until, Arc::clone(&queue)));
         }
         self.ready.insert(queue);
     }
@@ -300,15 +173,21 @@ impl Dispatch {
         while share > 1 && kept(share) > tasks_max / 2 {
             share /= 2;
         }
-        for (key, queue) in &mut self.queues {
+        for queue in self.queues.values_mut() {
             while queue.waiting.len() > share {
                 let newest = queue.waiting.last_key_value().map(|(place, _)| *place);
-                let Some(reference) = newest.and_then(|place| queue.remove(&place)) else { break };
-                queue.cut = Some(Cut { kept: share, priority: priority_of(&reference) }.and(queue.cut));
-                self.outstanding.remove(&key_of(&run_of(&reference), key.kind, &reference));
+                let Some(task) = newest.and_then(|place| queue.remove(&place)) else { break };
+                queue.cut = Some(Cut { kept: share, priority: task.priority() }.and(queue.cut));
+                self.outstanding.remove(&task.key);
+                self.left.push(task.key.run);
                 self.waiting -= 1;
             }
         }
+    }
+
+    /// Runs of which a task waits in the rows only, and so for long.
+    pub(super) fn take_left(&mut self) -> Vec<RunKey> {
+        std::mem::take(&mut self.left)
     }
 
     /// Matching asked to start the task: it has room for another.
@@ -317,7 +196,7 @@ impl Dispatch {
         let queue = QueueKey {
             namespace_id: run.workflow.namespace_id.clone(),
             task_queue: task_queue.to_owned(),
-            kind: kind.into(),
+            kind,
             is_sticky: !reference.normal_queue.is_empty(),
         };
         let Some(state) = self.queues.get_mut(&queue) else { return };
@@ -325,7 +204,8 @@ impl Dispatch {
             state.freed += 1;
             if state.freed >= FREED_BEFORE_OFFER.min(state.waiting.len()) {
                 state.blocked_until = None;
-                self.blocked.remove(&(until, queue.clone()));
+                let queue = Arc::new(queue);
+                self.blocked.remove(&(until, Arc::clone(&queue)));
                 self.ready.insert(queue);
             }
         }
@@ -333,9 +213,9 @@ impl Dispatch {
 
     /// Matching has the task no more: it is being started, or came back.
     pub(super) fn forget(&mut self, run: &RunKey, kind: TaskKind, reference: &TaskRef) {
-        let Some(Standing { queue, place }) = self.outstanding.remove(&key_of(run, kind.into(), reference)) else {
-            return;
-        };
+        let TaskRef { scheduled_event_id, stamp, .. } = *reference;
+        let key = TaskKey { run: run.clone(), kind, scheduled_event_id, stamp };
+        let Some(Standing { queue, place }) = self.outstanding.remove(&key) else { return };
         let Some(state) = self.queues.get_mut(&*queue) else { return };
         match place {
             // Its acceptance is still on the way here.
@@ -370,7 +250,7 @@ impl Dispatch {
         self.check_silent(now, context);
     }
 
-    fn offer(&mut self, key: QueueKey, now: Instant, context: &Context) {
+    fn offer(&mut self, key: Arc<QueueKey>, now: Instant, context: &Context) {
         let Some(queue) = self.queues.get_mut(&key) else { return };
         if queue.offered.is_some() || queue.blocked_until.is_some() {
             return;
@@ -386,7 +266,7 @@ impl Dispatch {
     }
 
     /// Offers up to `tasks_max` of the tasks that wait. None at all is a question.
-    fn send(&mut self, key: QueueKey, now: Instant, tasks_max: usize, context: &Context) {
+    fn send(&mut self, key: Arc<QueueKey>, now: Instant, tasks_max: usize, context: &Context) {
         let Some(queue) = self.queues.get_mut(&key) else { return };
         let Some(namespace) = context.namespaces.by_id(key.namespace_id.as_str()) else {
             // This node has not heard of it yet, or it is gone; a worker could not poll it.
@@ -397,7 +277,7 @@ impl Dispatch {
             return;
         };
         let (places, tasks): (Vec<_>, Vec<_>) =
-            queue.waiting.iter().take(tasks_max).map(|(place, reference)| (*place, reference.clone())).unzip();
+            queue.waiting.iter().take(tasks_max).map(|(place, task)| (*place, task.reference())).unzip();
         let offer = OfferTasks { tasks, shard_id: context.shard.0, backlog: queue.backlog(&places) };
         queue.offered = Some(places);
         let request = Box::new(MatchingRequest {
@@ -428,7 +308,7 @@ impl Dispatch {
             queue.out > 0 && queue.offered.is_none() && queue.heard.is_none_or(|heard| now >= heard + interval)
         };
         let silent: Vec<_> =
-            self.queues.iter().filter(|(_, queue)| is_silent(queue)).map(|(key, _)| key.clone()).collect();
+            self.queues.iter().filter(|(_, queue)| is_silent(queue)).map(|(key, _)| Arc::clone(key)).collect();
         for key in silent {
             self.send(key, now, 0, context);
         }
@@ -455,7 +335,7 @@ impl Dispatch {
             queue.heard = Some(now);
             if queue.out > 0 && queue.generation != generation {
                 tracing::debug!(queue = key.task_queue, tasks = queue.out, "the partition has lost its tasks");
-                self.lost.insert(key.clone());
+                self.lost.insert(Arc::clone(&key));
             }
             queue.generation = generation;
         } else if sent.is_empty() {
@@ -465,10 +345,9 @@ impl Dispatch {
         }
         for place in &sent[..accepted] {
             // One that is being started already is not there any more.
-            let Some(reference) = queue.remove(place) else { continue };
+            let Some(task) = queue.remove(place) else { continue };
             self.waiting -= 1;
-            let run = run_of(&reference);
-            if let Some(standing) = self.outstanding.get_mut(&key_of(&run, key.kind, &reference)) {
+            if let Some(standing) = self.outstanding.get_mut(&task.key) {
                 standing.place = None;
                 queue.out += 1;
                 self.out += 1;
@@ -512,7 +391,7 @@ impl Dispatch {
         self.queues.retain(|key, queue| {
             if let Some(cut) = queue.cut.filter(|cut| !queue.has_enough(*cut)) {
                 queue.cut = None;
-                self.refilling.insert(key.clone(), cut);
+                self.refilling.insert(Arc::clone(key), cut);
             }
             !queue.is_idle()
         });
@@ -549,58 +428,6 @@ impl Dispatch {
     }
 }
 
-/// Lower goes first; the default is 3.
-fn priority_of(reference: &TaskRef) -> i32 {
-    if reference.priority_key == 0 { DEFAULT_PRIORITY } else { reference.priority_key }
-}
-
-fn key_of(run: &RunKey, kind: i32, reference: &TaskRef) -> TaskKey {
-    TaskKey { run: run.clone(), kind, scheduled_event_id: reference.scheduled_event_id, stamp: reference.stamp }
-}
-
-/// Where a task goes, and how matching refers to it.
-pub(super) fn describe(run: &RunKey, task: &Task) -> (QueueKey, TaskRef) {
-    let (kind, task_queue, normal_queue, scheduled_event_id, stamp, scheduled_time) = match task {
-        Task::Workflow(task) => (
-            TaskKind::Workflow,
-            &task.task_queue,
-            task.normal_queue.clone(),
-            task.scheduled_event_id,
-            task.stamp,
-            task.scheduled_time,
-        ),
-        Task::Activity(task) => {
-            (TaskKind::Activity, &task.task_queue, None, task.scheduled_event_id, task.stamp, task.scheduled_time)
-        }
-        Task::Errand(errand) => unreachable!("{errand:?} does not go to a worker"),
-    };
-    let queue = QueueKey {
-        namespace_id: run.workflow.namespace_id.clone(),
-        task_queue: task_queue.clone(),
-        kind: kind.into(),
-        is_sticky: normal_queue.is_some(),
-    };
-    let priority = match task {
-        Task::Workflow(task) => &task.priority,
-        Task::Activity(task) => &task.priority,
-        Task::Errand(_) => &None,
-    };
-    let priority = priority.clone().unwrap_or_default();
-    let reference = TaskRef {
-        namespace_id: run.workflow.namespace_id.as_str().to_owned(),
-        workflow_id: run.workflow.workflow_id.as_str().to_owned(),
-        run_id: run.run_id.as_str().to_owned(),
-        scheduled_event_id,
-        stamp,
-        scheduled_time: Some(scheduled_time.to_proto()),
-        normal_queue: normal_queue.unwrap_or_default(),
-        priority_key: priority.priority_key,
-        fairness_key: priority.fairness_key,
-        fairness_weight: priority.fairness_weight,
-    };
-    (queue, reference)
-}
-
 #[cfg(test)]
 mod tests {
     use base::Timestamp;
@@ -629,13 +456,12 @@ mod tests {
 
     fn waiting(dispatch: &Dispatch, queue: &str) -> Vec<i64> {
         let found = dispatch.queues.iter().find(|(key, _)| key.task_queue == queue);
-        found.map_or(vec![], |(_, queue)| queue.waiting.values().map(|task| task.scheduled_event_id).collect())
+        found.map_or(vec![], |(_, queue)| queue.waiting.values().map(|task| task.key.scheduled_event_id).collect())
     }
 
     fn start(dispatch: &mut Dispatch, queue: &str, number: i64) {
         let (run, task) = task(queue, number);
-        let (_, reference) = describe(&run, &task);
-        dispatch.started(&run, TaskKind::Activity, &reference, queue);
+        dispatch.started(&run, TaskKind::Activity, &Waiting::of(&run, &task).reference(), queue);
     }
 
     #[test]

@@ -10,7 +10,7 @@ use execution::workflow::{
 use prost::Message;
 
 use super::batch::Delivery;
-use super::dispatch;
+use super::dispatch::{QueueKey, Waiting};
 use super::draft::Draft;
 use super::leader::{Fault, Leader};
 use crate::run::RunKey;
@@ -38,8 +38,7 @@ impl Leader {
     }
 
     fn fuse(&mut self, draft: &mut Draft, reference: &ActivityTaskRef, task: &Task) -> Result<Option<Delivery>, Fault> {
-        let (queue, described) = dispatch::describe(&draft.run, task);
-        let partition = queue.partition();
+        let partition = QueueKey::of(&draft.run, task).partition();
         let Some(Reservation { poll: Poll::Activity(poll), deliver }) = self.reserve(&partition) else {
             return Ok(None);
         };
@@ -54,7 +53,7 @@ impl Leader {
             return Ok(None);
         };
         let response = Some(self.activity_response(&draft.run, *started).encode_to_vec().into());
-        let fused = FusedTask { task: described, request_id, response };
+        let fused = FusedTask { task: Waiting::of(&draft.run, task).reference(), request_id, response };
         Ok(Some(Delivery::new(draft.run.clone(), partition, deliver, fused)))
     }
 
@@ -77,8 +76,7 @@ impl Leader {
     }
 
     fn fuse_workflow_task(&mut self, run: &RunKey, reference: &WorkflowTaskRef, task: &Task) -> Result<bool, Fault> {
-        let (queue, described) = dispatch::describe(run, task);
-        let partition = queue.partition();
+        let partition = QueueKey::of(run, task).partition();
         let Some(Reservation { poll: Poll::Workflow(poll), deliver }) = self.reserve(&partition) else {
             return Ok(false);
         };
@@ -97,7 +95,7 @@ impl Leader {
         self.record(draft);
         // It has started, whatever the store says now: without an answer the poller asks for it again.
         let response = self.encode_workflow_task(run, *started).ok();
-        let fused = FusedTask { task: described, request_id, response };
+        let fused = FusedTask { task: Waiting::of(run, task).reference(), request_id, response };
         self.building.after.deliveries.push(Delivery::new(run.clone(), partition, deliver, fused));
         Ok(true)
     }

@@ -62,7 +62,7 @@ impl Leader {
             }
             let state = State::decode(&decoded).map_err(|error| unreadable(run, &error.to_string()))?;
             if state.delete_after().is_some() {
-                self.cache.note_closed(run);
+                self.cache.note_cold(run);
             }
             let mut entry = Entry::new(None);
             entry.pending = PendingRow { exists: is_pending(&state), may_list: true, wants_list: false };

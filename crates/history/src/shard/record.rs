@@ -59,7 +59,7 @@ impl Leader {
             let was_open = entry.state.as_ref().is_none_or(|before| before.delete_after().is_none());
             self.record_rows(&run, &state, rows);
             if was_open && state.delete_after().is_some() {
-                self.cache.note_closed(&run);
+                self.cache.note_cold(&run);
             }
             if is_seen_changed {
                 self.building.put(visible::key(&run), state.list_row());
@@ -136,6 +136,7 @@ impl Leader {
     /// Forgets runs that were not used for long. Where one waits for workers all the time, its PENDING
     /// row says for what: the next leader need not read it, and there may be very many.
     pub(super) fn evict(&mut self) {
+        self.dispatch.take_left().iter().for_each(|run| self.cache.note_left(run));
         let unlisted = self.cache.evict(self.applied_seq);
         if unlisted.is_empty() || !self.context.namespaces.has_feature(Feature::PendingTasks) {
             return;
@@ -183,7 +184,7 @@ impl Leader {
         let mut gone = Entry::new(None);
         gone.last_seq = self.next_seq;
         self.cache.insert(run.clone(), gone);
-        self.cache.note_closed(run);
+        self.cache.note_cold(run);
         self.building.after.changed.push((run.clone(), Awaited::End));
         // Who waits for an update asks again, and learns that it is gone.
         self.updates.remove(run);

@@ -53,6 +53,22 @@ fn a_backlog_is_not_read_again_for_each_piece_of_it() {
 }
 
 #[test]
+fn a_backlog_pushes_no_other_run_out_of_the_cache() {
+    let mut world = world();
+    world.config.verify_rows = false;
+    (world.config.cache_runs_max, world.config.cache_cold_runs_max) = (BACKLOG / 2, 2);
+    world.live(async |life| {
+        life.client.start("other").await;
+        let task = life.client.poll_workflow(QUEUE).await;
+        life.client.complete(&task, vec![]).await.unwrap();
+        start(life, "w", 2 * BACKLOG, 0).await;
+        let before = world.counts.state_reads.load(Ordering::Relaxed);
+        life.client.history("other").await;
+        assert_eq!(world.counts.state_reads.load(Ordering::Relaxed), before);
+    });
+}
+
+#[test]
 fn no_task_waits_for_ever_in_a_backlog_that_never_ends() {
     world().live(async |life| {
         start(life, "old", BACKLOG, 0).await;

@@ -81,7 +81,7 @@ fn cells_whose_wake_ups_are_far_are_not_read_again_and_again() {
 fn runs_that_are_over_do_not_stay_in_memory() {
     let mut world = World::new();
     world.config.verify_rows = false;
-    world.config.cache_closed_runs_max = 2;
+    world.config.cache_cold_runs_max = 2;
     world.retention = Duration::from_mins(10);
     world.live(async |life| {
         let run_ids = close_some(life).await;

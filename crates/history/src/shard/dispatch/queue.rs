@@ -1,0 +1,116 @@
+//! What one shard knows of one task queue.
+
+use std::collections::BTreeMap;
+
+use api::internal::ShardBacklog;
+use tokio::time::Instant;
+
+use super::task::Waiting;
+
+/// Where a task stands: by priority, then by arrival.
+pub(super) type Place = (i32, u64);
+
+/// Some tasks of a queue are in the PENDING rows only.
+#[derive(Clone, Copy)]
+pub(super) struct Cut {
+    /// How many stayed here.
+    pub(super) kept: usize,
+    /// None of the others is more urgent than this.
+    pub(super) priority: i32,
+}
+
+impl Cut {
+    pub(super) fn and(self, other: Option<Self>) -> Self {
+        other
+            .map_or(self, |other| Self { kept: self.kept.min(other.kept), priority: self.priority.min(other.priority) })
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Queue {
+    pub(super) waiting: BTreeMap<Place, Waiting>,
+    /// How many wait, by priority.
+    counts: BTreeMap<i32, u64>,
+    /// The offer under way, if there is one; an empty one is a question.
+    pub(super) offered: Option<Vec<Place>>,
+    /// Until then only starts of its tasks make another offer worth while.
+    pub(super) blocked_until: Option<Instant>,
+    /// Starts of its tasks since matching last refused some.
+    pub(super) freed: usize,
+    /// Matching did not take all of the last offer.
+    pub(super) was_refused: bool,
+    /// Accepted by matching and not started yet, by count.
+    pub(super) out: usize,
+    /// Under which load of the partition those were accepted.
+    pub(super) generation: u64,
+    /// When matching last said anything.
+    pub(super) heard: Option<Instant>,
+    pub(super) cut: Option<Cut>,
+}
+
+impl Queue {
+    /// Nothing waits, nothing is out, and nothing is about to happen.
+    pub(super) fn is_idle(&self) -> bool {
+        self.waiting.is_empty()
+            && self.out == 0
+            && self.offered.is_none()
+            && self.blocked_until.is_none()
+            && self.cut.is_none()
+    }
+
+    /// What is refused was copied and sent in vain. A partition that was full has room for what was started since, of
+    /// this shard and of others; should it take all, a whole offer follows at once.
+    pub(super) fn worth_offering(&self) -> usize {
+        if self.was_refused { 2 * self.freed + 1 } else { usize::MAX }
+    }
+
+    /// Leaves a new task to the PENDING rows if it comes after some that are there only, and says so.
+    pub(super) fn leaves(&mut self, priority: i32) -> bool {
+        let is_last = self.waiting.last_key_value().is_some_and(|(last, _)| priority >= last.0);
+        let Some(cut) = self.cut.as_mut().filter(|_| is_last) else { return false };
+        cut.priority = cut.priority.min(priority);
+        true
+    }
+
+    /// As many wait as were kept, and none in the rows would go before them.
+    pub(super) fn has_enough(&self, cut: Cut) -> bool {
+        self.counts.range(..=cut.priority).map(|(_, count)| count).sum::<u64>() >= cut.kept as u64
+    }
+
+    /// Half of what was kept is gone: time to look for the rest.
+    pub(super) fn wants_more(&self) -> bool {
+        self.cut.is_some_and(|cut| self.waiting.len() * 2 < cut.kept)
+    }
+
+    pub(super) fn push(&mut self, place: Place, task: Waiting) {
+        *self.counts.entry(place.0).or_default() += 1;
+        self.waiting.insert(place, task);
+    }
+
+    pub(super) fn remove(&mut self, place: &Place) -> Option<Waiting> {
+        let task = self.waiting.remove(place)?;
+        if let Some(count) = self.counts.get_mut(&place.0) {
+            *count -= 1;
+            if *count == 0 {
+                self.counts.remove(&place.0);
+            }
+        }
+        Some(task)
+    }
+
+    /// What waits behind the tasks that are offered.
+    pub(super) fn backlog(&self, offered: &[Place]) -> Vec<ShardBacklog> {
+        let mut backlog = Vec::new();
+        for (&priority, &count) in &self.counts {
+            let offered = offered.iter().filter(|place| place.0 == priority);
+            let behind = offered.clone().next_back().map_or(0, |place| place.1 + 1);
+            let count = count - offered.count() as u64;
+            if count > 0 {
+                let oldest = self.waiting.range((priority, behind)..).next();
+                let oldest = oldest.map(|(_, task)| task.scheduled_time.to_proto());
+                backlog.push(ShardBacklog { priority_key: priority, count, oldest });
+            }
+        }
+        backlog
+    }
+}
