@@ -69,10 +69,15 @@ class Full(DevServer):
     def work_beside_new(self, title: str) -> None:
         """Long turns show latencies; only short ones tell a tenth of the CPU from the noise of a shared machine."""
         self.beside_new(title, [*WORK, *WINDOW])
+        self.in_short_turns_with_new(title, [*WORK, "--warmup", "4s", "--duration", f"{2 * SECONDS}s"])
+
+    def in_short_turns_with_new(self, title: str, load: list[str], *filling_of_new: list[str]) -> None:
         runs = []
         for _ in range(self.pairs):
             with new_node(self.binary) as new:
-                runs.append(in_short_turns(self.binary, (self, new), [*WORK, "--warmup", "4s", "--duration", f"{2 * SECONDS}s"]))
+                for filling in filling_of_new:
+                    bench(self.binary, new, filling)
+                runs.append(in_short_turns(self.binary, (self, new), load))
         tell(runs, f"{title}, in short turns", "new", OF_SHORT_TURNS)
 
     def tell_timers(self, title: str) -> None:
@@ -132,6 +137,18 @@ class Full(DevServer):
         answer = urllib.request.urlopen(f"http://127.0.0.1:{self.http}/api/v1/namespaces/default/workflow-count")
         return int(json.load(answer).get("count", 0))
 
+    def until_removed(self) -> list[float]:
+        """The seconds that each count took."""
+        took = []
+        while True:
+            begun = time.monotonic()
+            left = self.executions()
+            took.append(time.monotonic() - begun)
+            # Those since the restart are young.
+            if left <= 2 * PROBES:
+                return took
+            time.sleep(2)
+
 
 def closed(node: Full, count: int) -> None:
     # The program `faketime` would stand between us and the server. It knows where its library is.
@@ -147,12 +164,12 @@ def closed(node: Full, count: int) -> None:
     took = node.restart(f"LD_PRELOAD={library}", "FAKETIME=+100d", "FAKETIME_DONT_FAKE_MONOTONIC=1", "_RJEM_MALLOC_CONF=background_thread:false")
     print(f"all past retention: from a kill to workflows done {took:.1f} s", flush=True)
     node.tell_timers("all past retention")
-    # Those since the restart are young.
-    while node.executions() > 2 * PROBES:
-        time.sleep(2)
+    counts = node.until_removed()
+    print(f"all past retention: a count took {median(counts):.2f} s meanwhile, and {max(counts):.2f} s at most", flush=True)
     node.tell_memory(f"removed in {time.monotonic() - begun:.0f} s")
     node.restart()
-    node.beside_new(f"{count:,} removed", [*WORK, *WINDOW])
+    node.settle(f"{count:,} removed")
+    node.work_beside_new(f"{count:,} removed")
     node.tell_disk(f"{count:,} removed", count)
 
 
@@ -161,9 +178,10 @@ def backlog(node: Full, count: int) -> None:
     node.fill(title, count, left_open(count))
     node.work_beside_new(f"{title}, another queue")
     drain = lambda count: [*exactly(count, "drain", 100), *NAME]
-    share = drain(count // node.pairs // 2)
+    share = drain((count // node.pairs - FEW) // 2)
     node.beside_new(f"{title}, taken beside {MANY:,}", share, left_open(MANY), drain(MANY // 2))
     node.beside_new(f"{title}, taken beside {FEW:,}", share, left_open(FEW), drain(FEW))
+    node.in_short_turns_with_new(f"{title}, taken beside {FEW:,}", drain(FEW), left_open(FEW))
     node.tell_memory(f"{title}, taken")
 
 
