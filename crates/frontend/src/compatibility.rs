@@ -127,11 +127,7 @@ pub const TABLE: &[Row] = &[
         "Of activities of workflows; standalone ones are refused, as is the default.",
     ),
     ("ResetStickyTaskQueue", State::Complete, ""),
-    (
-        "DescribeTaskQueue",
-        State::Complete,
-        "Workers without a version are the only ones there are. Of a backlog only what is in memory is counted: 50,000 to 100,000 tasks for each node at most.",
-    ),
+    ("DescribeTaskQueue", State::Complete, "Workers without a version are the only ones there are."),
     (
         "ListTaskQueuePartitions",
         State::Complete,

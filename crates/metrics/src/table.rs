@@ -92,7 +92,7 @@ table! {
         SYNCMATCH_LATENCY: Timer = "syncmatch_latency" [operation, task_type] SECONDS;
         /// The same when the task had to wait for a poll.
         ASYNCMATCH_LATENCY: Timer = "asyncmatch_latency" [operation, task_type] SECONDS;
-        /// Tasks that wait for a worker, as far as they are in memory: 50,000 to 100,000 for each node at most.
+        /// Tasks that wait for a worker. Those of runs that have ended count until their turn has come.
         APPROXIMATE_BACKLOG_COUNT: Gauge = "approximate_backlog_count" [namespace, taskqueue, task_type];
         /// For how long the oldest of them has waited.
         APPROXIMATE_BACKLOG_AGE: Gauge = "approximate_backlog_age_seconds" [namespace, taskqueue, task_type];

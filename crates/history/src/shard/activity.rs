@@ -25,8 +25,7 @@ impl Leader {
         let StartActivityTask { task, request_id, poll } = request;
         let (task, poll) = (task.unwrap_or_default(), poll.unwrap_or_default());
         let run = run_of(&task);
-        let queue = poll.task_queue.as_ref().map_or("", |queue| &queue.name);
-        self.dispatch.started(&run, TaskKind::Activity, &task, queue);
+        self.dispatch.started(&run, TaskKind::Activity, &task);
         if !self.load(&run)? {
             return Ok(Answer::task_gone());
         }

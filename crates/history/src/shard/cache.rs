@@ -347,6 +347,19 @@ mod tests {
     }
 
     #[test]
+    fn cold_runs_that_cannot_go_are_not_listed_without_end() {
+        let mut cache = Cache::new(&Config { cache_runs_max: 3, cache_cold_runs_max: 2, ..Config::default() });
+        let mut entry = Entry::new(Some(Arc::default()));
+        entry.last_seq = 9;
+        cache.insert(run(0), entry);
+        for _ in 0..100 {
+            cache.note_cold(&run(0));
+            cache.evict(8);
+        }
+        assert_eq!(cache.cold.len(), 5);
+    }
+
+    #[test]
     fn what_was_used_stays_longer() {
         let mut cache = Cache::new(&Config { cache_runs_max: 3, ..Config::default() });
         let come = |cache: &mut Cache, numbers: std::ops::Range<usize>| {

@@ -10,10 +10,12 @@
 //! No queue may fill the room: at the bound, the longest leave the newest of their tasks to the
 //! rows, and their runs leave the cache: a queue without workers never holds up another. Once they
 //! have lost half of what they kept they are refilled: rows are read until they have as much again.
+//! What is in the rows only is counted, so that offers tell the whole backlog.
 //!
 //! A partition that was loaded anew has lost what it had accepted. Its answers say so; where
 //! tasks are out and nothing is offered, it is asked now and then.
 
+mod census;
 mod queue;
 mod task;
 
@@ -30,12 +32,13 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use tokio::time::Instant;
 
+use self::census::Census;
 use self::queue::{Cut, Place, Queue};
-use self::task::TaskKey;
-pub(super) use self::task::{QueueKey, Waiting};
+pub(super) use self::task::{QueueKey, reference};
+use self::task::{TaskKey, Waiting};
 use super::Context;
 use super::count;
-use super::waiting::Aim;
+use super::waiting::{Aim, Round};
 use crate::run::RunKey;
 
 /// Starts seen of a refused partition after which it is worth another offer.
@@ -75,6 +78,7 @@ pub(super) struct Dispatch {
     refilling: BTreeMap<Arc<QueueKey>, Cut>,
     /// Runs of which a task was left to the rows, since the last time that this was asked.
     left: Vec<RunKey>,
+    census: Census,
     /// Whose partition lost tasks that it had accepted.
     lost: BTreeSet<Arc<QueueKey>>,
     /// When partitions that were silent are asked again.
@@ -96,6 +100,7 @@ impl Dispatch {
             wants_more: false,
             refilling: BTreeMap::new(),
             left: Vec::new(),
+            census: Census::default(),
             lost: BTreeSet::new(),
             next_check: None,
             offers: FuturesUnordered::new(),
@@ -104,13 +109,19 @@ impl Dispatch {
 
     /// Takes the task, unless it is known already or there is no room.
     pub(super) fn push(&mut self, run: &RunKey, task: &Task, tasks_max: usize) {
-        self.take(self.key_of(run, task), Waiting::of(run, task), tasks_max);
+        let waiting = Waiting::of(run, task);
+        if !self.outstanding.contains_key(&waiting.key) {
+            self.take(self.key_of(run, task), waiting, tasks_max);
+        }
     }
 
     /// The same for one from the rows. Only these end a refill: new ones must not keep it from getting anywhere.
     pub(super) fn push_found(&mut self, run: &RunKey, task: &Task, tasks_max: usize) {
-        let queue = self.key_of(run, task);
-        self.take(Arc::clone(&queue), Waiting::of(run, task), tasks_max);
+        let (queue, waiting) = (self.key_of(run, task), Waiting::of(run, task));
+        if !self.outstanding.contains_key(&waiting.key) {
+            self.census.find(&queue, &waiting);
+            self.take(Arc::clone(&queue), waiting, tasks_max);
+        }
         let Some(&before) = self.refilling.get(&queue) else { return };
         if let Some(state) = self.queues.get_mut(&queue)
             && let cut = before.and(state.cut)
@@ -121,6 +132,15 @@ impl Dispatch {
         }
     }
 
+    /// One from the rows stays there for now.
+    pub(super) fn skip_found(&mut self, run: &RunKey, task: &Task, tasks_max: usize) {
+        let (queue, waiting) = (self.key_of(run, task), Waiting::of(run, task));
+        if !self.outstanding.contains_key(&waiting.key) {
+            self.census.find(&queue, &waiting);
+            self.census.add(&queue, &waiting, tasks_max);
+        }
+    }
+
     /// All tasks of a queue share it.
     fn key_of(&self, run: &RunKey, task: &Task) -> Arc<QueueKey> {
         let key = QueueKey::of(run, task);
@@ -128,10 +148,8 @@ impl Dispatch {
     }
 
     fn take(&mut self, queue: Arc<QueueKey>, task: Waiting, tasks_max: usize) {
-        if self.outstanding.contains_key(&task.key) {
-            return;
-        }
         if !self.keeps(&queue, task.priority(), tasks_max) {
+            self.census.add(&queue, &task, tasks_max);
             self.left.push(task.key.run);
             return;
         }
@@ -173,12 +191,13 @@ impl Dispatch {
         while share > 1 && kept(share) > tasks_max / 2 {
             share /= 2;
         }
-        for queue in self.queues.values_mut() {
+        for (key, queue) in &mut self.queues {
             while queue.waiting.len() > share {
                 let newest = queue.waiting.last_key_value().map(|(place, _)| *place);
                 let Some(task) = newest.and_then(|place| queue.remove(&place)) else { break };
                 queue.cut = Some(Cut { kept: share, priority: task.priority() }.and(queue.cut));
                 self.outstanding.remove(&task.key);
+                self.census.add(key, &task, tasks_max);
                 self.left.push(task.key.run);
                 self.waiting -= 1;
             }
@@ -191,32 +210,25 @@ impl Dispatch {
     }
 
     /// Matching asked to start the task: it has room for another.
-    pub(super) fn started(&mut self, run: &RunKey, kind: TaskKind, reference: &TaskRef, task_queue: &str) {
-        self.forget(run, kind, reference);
-        let queue = QueueKey {
-            namespace_id: run.workflow.namespace_id.clone(),
-            task_queue: task_queue.to_owned(),
-            kind,
-            is_sticky: !reference.normal_queue.is_empty(),
-        };
+    pub(super) fn started(&mut self, run: &RunKey, kind: TaskKind, reference: &TaskRef) {
+        let Some(queue) = self.forget(run, kind, reference) else { return };
         let Some(state) = self.queues.get_mut(&queue) else { return };
         if let Some(until) = state.blocked_until {
             state.freed += 1;
             if state.freed >= FREED_BEFORE_OFFER.min(state.waiting.len()) {
                 state.blocked_until = None;
-                let queue = Arc::new(queue);
                 self.blocked.remove(&(until, Arc::clone(&queue)));
                 self.ready.insert(queue);
             }
         }
     }
 
-    /// Matching has the task no more: it is being started, or came back.
-    pub(super) fn forget(&mut self, run: &RunKey, kind: TaskKind, reference: &TaskRef) {
+    /// Matching has the task no more: it is being started, or came back. Returns its queue, if it was known.
+    pub(super) fn forget(&mut self, run: &RunKey, kind: TaskKind, reference: &TaskRef) -> Option<Arc<QueueKey>> {
         let TaskRef { scheduled_event_id, stamp, .. } = *reference;
         let key = TaskKey { run: run.clone(), kind, scheduled_event_id, stamp };
-        let Some(Standing { queue, place }) = self.outstanding.remove(&key) else { return };
-        let Some(state) = self.queues.get_mut(&*queue) else { return };
+        let Standing { queue, place } = self.outstanding.remove(&key)?;
+        let state = self.queues.get_mut(&*queue)?;
         match place {
             // Its acceptance is still on the way here.
             Some(place) => {
@@ -232,6 +244,7 @@ impl Dispatch {
         if state.is_idle() {
             self.queues.remove(&*queue);
         }
+        Some(queue)
     }
 
     /// Makes the offers that are possible now.
@@ -278,7 +291,8 @@ impl Dispatch {
         };
         let (places, tasks): (Vec<_>, Vec<_>) =
             queue.waiting.iter().take(tasks_max).map(|(place, task)| (*place, task.reference())).unzip();
-        let offer = OfferTasks { tasks, shard_id: context.shard.0, backlog: queue.backlog(&places) };
+        let backlog = queue.backlog(&places, self.census.of(&key));
+        let offer = OfferTasks { tasks, shard_id: context.shard.0, backlog };
         queue.offered = Some(places);
         let request = Box::new(MatchingRequest {
             namespace_id: key.namespace_id.as_str().to_owned(),
@@ -403,9 +417,17 @@ impl Dispatch {
         !self.refilling.is_empty()
     }
 
+    /// The search goes on at the first cell, or has ended.
+    pub(super) fn end(&mut self, round: Round) {
+        self.census.end(round);
+    }
+
     /// All rows were read: who has not got enough has all there is, or was cut anew.
-    pub(super) fn found_all(&mut self) {
+    pub(super) fn found_all(&mut self, has_skipped_some: bool) {
         self.refilling.clear();
+        if !has_skipped_some && !self.overflowed {
+            self.census.retain(|key| self.queues.get(key).is_some_and(|queue| queue.cut.is_some()));
+        }
     }
 
     /// Partitions may have new owners. Their answers tell whether they lost what was accepted before.
@@ -432,6 +454,7 @@ impl Dispatch {
 mod tests {
     use base::Timestamp;
     use execution::workflow::ActivityTaskRef;
+    use temporalio_protos::temporal::api::common::v1::Priority;
 
     use super::*;
     use crate::run::WorkflowKey;
@@ -461,7 +484,7 @@ mod tests {
 
     fn start(dispatch: &mut Dispatch, queue: &str, number: i64) {
         let (run, task) = task(queue, number);
-        dispatch.started(&run, TaskKind::Activity, &Waiting::of(&run, &task).reference(), queue);
+        dispatch.started(&run, TaskKind::Activity, &reference(&run, &task));
     }
 
     #[test]
@@ -487,6 +510,26 @@ mod tests {
         assert_eq!(waiting(&dispatch, "dead"), (5..13).collect::<Vec<_>>());
         assert!(!dispatch.is_refilling(), "it has as many as it had");
         assert_eq!(dispatch.take_overflow(16), None);
+    }
+
+    #[test]
+    fn urgent_tasks_are_looked_for_while_others_still_wait() {
+        let mut dispatch = Dispatch::new();
+        let push_urgent = |dispatch: &mut Dispatch, numbers: std::ops::Range<i64>| {
+            for (run, mut task) in numbers.map(|number| task("q", number)) {
+                let Task::Activity(activity) = &mut task else { unreachable!() };
+                activity.priority = Some(Priority { priority_key: 1, ..Priority::default() });
+                dispatch.push_found(&run, &task, 16);
+            }
+        };
+        push_urgent(&mut dispatch, 0..40);
+        (0..5).for_each(|number| start(&mut dispatch, "q", number));
+        assert_eq!(dispatch.take_overflow(16), Some(Aim::Refill));
+        push(&mut dispatch, "q", 100..107);
+        push_urgent(&mut dispatch, 8..13);
+        assert!(!dispatch.is_refilling());
+        (5..10).for_each(|number| start(&mut dispatch, "q", number));
+        assert_eq!(dispatch.take_overflow(16), Some(Aim::Refill), "or the seven go before those in the rows");
     }
 
     #[test]

@@ -10,7 +10,7 @@ use execution::workflow::{
 use prost::Message;
 
 use super::batch::Delivery;
-use super::dispatch::{QueueKey, Waiting};
+use super::dispatch::{self, QueueKey};
 use super::draft::Draft;
 use super::leader::{Fault, Leader};
 use crate::run::RunKey;
@@ -53,7 +53,7 @@ impl Leader {
             return Ok(None);
         };
         let response = Some(self.activity_response(&draft.run, *started).encode_to_vec().into());
-        let fused = FusedTask { task: Waiting::of(&draft.run, task).reference(), request_id, response };
+        let fused = FusedTask { task: dispatch::reference(&draft.run, task), request_id, response };
         Ok(Some(Delivery::new(draft.run.clone(), partition, deliver, fused)))
     }
 
@@ -95,7 +95,7 @@ impl Leader {
         self.record(draft);
         // It has started, whatever the store says now: without an answer the poller asks for it again.
         let response = self.encode_workflow_task(run, *started).ok();
-        let fused = FusedTask { task: Waiting::of(run, task).reference(), request_id, response };
+        let fused = FusedTask { task: dispatch::reference(run, task), request_id, response };
         self.building.after.deliveries.push(Delivery::new(run.clone(), partition, deliver, fused));
         Ok(true)
     }

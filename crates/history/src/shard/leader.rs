@@ -615,8 +615,8 @@ impl Leader {
         if let Some(until) = self.paused_until {
             return timer.min(until);
         }
-        let left = Some(self.patient_until).filter(|_| self.search.has_left_some() && self.search.is_idle());
-        let retries = [self.dispatch.next_retry(), self.errands.next_retry(), self.archival.next_retry(), left];
+        let skipped = Some(self.patient_until).filter(|_| self.search.has_skipped_some() && self.search.is_idle());
+        let retries = [self.dispatch.next_retry(), self.errands.next_retry(), self.archival.next_retry(), skipped];
         retries.into_iter().flatten().fold(timer, Instant::min)
     }
 

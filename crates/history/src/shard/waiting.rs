@@ -8,7 +8,7 @@ use execution::workflow::Task;
 use execution::{batch, schedule};
 use tokio::time::Instant;
 
-pub(super) use self::search::{Aim, Search};
+pub(super) use self::search::{Aim, Round, Search};
 use super::errands::{Errand, Origin};
 use super::leader::{Fault, Leader, Stop};
 use crate::run::{Kind, RunKey};
@@ -52,8 +52,8 @@ impl Leader {
         } else if !self.search.is_idle() {
             // It may have passed what does not fit now.
             None
-        } else if self.search.has_left_some() && Instant::now() >= self.patient_until {
-            Some(Aim::Left)
+        } else if self.search.has_skipped_some() && Instant::now() >= self.patient_until {
+            Some(Aim::Skipped)
         } else {
             let of_tasks = self.dispatch.take_overflow(config.dispatch_tasks_max);
             if self.errands.take_overflow(config.errands_max) { Some(Aim::All) } else { of_tasks }
@@ -66,8 +66,8 @@ impl Leader {
     /// Offers the tasks of runs whose PENDING rows were read. Says whether there are more rows.
     pub(super) fn scan_pending(&mut self) -> Result<bool, Stop> {
         let is_applied = |index| self.unapplied.front().is_none_or(|(_, unapplied)| index < *unapplied);
-        if self.search.awaited().is_some_and(is_applied) {
-            self.search.begin();
+        if self.search.awaited().is_some_and(is_applied) && self.search.begin() {
+            self.dispatch.end(Round::Partial);
         }
         let Some(rows) = self.search.slice(&*self.context.kv)? else { return Ok(false) };
         let mut loaded = 0;
@@ -89,11 +89,13 @@ impl Leader {
             }
             loaded += usize::from(!was_cached && self.cache.contains(&run));
         }
-        let has_more = self.search.advance();
-        if self.search.is_idle() {
-            self.dispatch.found_all();
+        if let Some(round) = self.search.advance() {
+            self.dispatch.end(round);
         }
-        Ok(has_more)
+        if self.search.is_idle() {
+            self.dispatch.found_all(self.search.has_skipped_some());
+        }
+        Ok(self.search.is_under_way())
     }
 
     /// What an execution with a PENDING row waits for.
@@ -118,14 +120,16 @@ impl Leader {
 
     fn push_found(&mut self, run: &RunKey, found: Found) {
         let Found { tasks, errands, last_seq } = found;
+        let tasks_max = self.context.config.dispatch_tasks_max;
         // One that is not committed yet may be among them: its start waits for the commit.
         for task in tasks {
             if matches!(task, Task::Workflow(_)) && Instant::now() < self.patient_until {
                 // The last leader may have handed it out. Who has it answers us, see `held_task`;
                 // a second copy would only disturb.
-                self.search.leave(run.workflow.cell);
+                self.search.skip(run.workflow.cell);
+                self.dispatch.skip_found(run, &task, tasks_max);
             } else {
-                self.dispatch.push_found(run, &task, self.context.config.dispatch_tasks_max);
+                self.dispatch.push_found(run, &task, tasks_max);
             }
         }
         // An errand would not wait.

@@ -30,8 +30,7 @@ impl Leader {
         let StartWorkflowTask { task, request_id, poll } = request;
         let (task, poll) = (task.unwrap_or_default(), poll.unwrap_or_default());
         let run = run_of(&task);
-        let queue = poll.task_queue.as_ref().map_or("", |queue| &queue.name);
-        self.dispatch.started(&run, TaskKind::Workflow, &task, queue);
+        self.dispatch.started(&run, TaskKind::Workflow, &task);
         if !self.load(&run)? {
             return Ok(Answer::task_gone());
         }

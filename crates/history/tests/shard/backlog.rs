@@ -36,6 +36,75 @@ async fn complete_one(life: &Life) -> String {
     task.workflow_execution.unwrap().workflow_id
 }
 
+/// Once the shards have made their offers again; the clock only moves while nothing else does.
+async fn counted(life: &Life) -> usize {
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    usize::try_from(life.matching.backlog(QUEUE)).unwrap()
+}
+
+#[test]
+fn all_of_a_backlog_is_counted_and_so_by_the_next_leader() {
+    let mut world = world();
+    world.live(async |life| {
+        start(life, "w", BACKLOG, 0).await;
+        assert_eq!(counted(life).await, BACKLOG);
+        for done in 1..=BACKLOG / 4 {
+            complete_one(life).await;
+            assert_eq!(counted(life).await, BACKLOG - done);
+        }
+    });
+    // It reads some rows twice.
+    world.config.adoption_window = Duration::from_secs(1);
+    world.live(async |life| {
+        life.matching.limit(1);
+        assert_eq!(counted(life).await, BACKLOG * 3 / 4);
+        for left in (0..BACKLOG * 3 / 4).rev() {
+            complete_one(life).await;
+            assert_eq!(counted(life).await, left);
+        }
+    });
+}
+
+#[test]
+fn a_backlog_is_counted_right_after_all_its_rows_were_read_again() {
+    let world = world();
+    world.live(async |life| {
+        start(life, "w", BACKLOG, 0).await;
+        for left in (0..BACKLOG).rev() {
+            complete_one(life).await;
+            if left % 50 == 25 {
+                life.matching.lose();
+                tokio::time::sleep(2 * world.config.partition_check).await;
+            }
+            // The task with which a shard learns of the loss is found again, too.
+            let counted = counted(life).await;
+            assert!((left..=left + 2).contains(&counted), "{counted} of {left}");
+        }
+    });
+}
+
+#[test]
+fn tasks_of_runs_that_have_ended_are_not_counted_for_ever() {
+    world().live(async |life| {
+        start(life, "ended", BACKLOG, 0).await;
+        start(life, "w", BACKLOG / 2, 0).await;
+        for number in 0..BACKLOG {
+            life.client.terminate(&format!("ended-{number}")).await.unwrap();
+        }
+        tokio::time::sleep(Duration::from_secs(60)).await;
+        let oldest = || life.matching.told(QUEUE).iter().filter_map(|told| Some(told.oldest?.seconds)).min().unwrap();
+        let at_first = oldest();
+        for number in 0..2 * BACKLOG {
+            life.client.start(&format!("new-{number}")).await;
+            complete_one(life).await;
+        }
+        // A task that comes just where a refill has ended may be on the wrong side for a round.
+        let counted = counted(life).await;
+        assert!(counted.abs_diff(BACKLOG / 2) <= 2, "{counted}");
+        assert!(oldest() >= at_first + 60);
+    });
+}
+
 #[test]
 fn a_backlog_is_not_read_again_for_each_piece_of_it() {
     let world = world();

@@ -63,7 +63,7 @@ fn what_waits_in_a_shard_is_told_with_each_offer() {
             life.client.start(&format!("w{workflow}")).await;
         }
         // Each of the two shards offers four of its tasks and tells of the rest.
-        while life.matching.backlog(QUEUE) < 5 {
+        while life.matching.backlog(QUEUE) != 40 {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     });

@@ -7,7 +7,8 @@ use api::Error;
 use api::internal::matching_request::Request;
 use api::internal::matching_response::Response;
 use api::internal::{
-    DispatchQueryResponse, MatchingRequest, MatchingResponse, OfferTasksResponse, PartitionKey, TaskKind, TaskRef,
+    DispatchQueryResponse, MatchingRequest, MatchingResponse, OfferTasksResponse, PartitionKey, ShardBacklog, TaskKind,
+    TaskRef,
 };
 use async_trait::async_trait;
 use cluster::{FusedTask, MatchingService, Poll, Reservation};
@@ -41,8 +42,8 @@ struct State {
     losses: u64,
     /// Questions that get no answer, since the node is starting.
     deaf: usize,
-    /// What the shards told of tasks that they keep back, by queue: the last word counts.
-    backlogs: BTreeMap<String, u64>,
+    /// What the shards told of tasks that they keep back, by queue and shard: the last word counts.
+    backlogs: BTreeMap<(String, u32), Vec<ShardBacklog>>,
 }
 
 impl FakeMatching {
@@ -58,9 +59,17 @@ impl FakeMatching {
         self.state.lock().unwrap().deaf = questions;
     }
 
-    /// What one shard last said of the queue.
+    /// How many workflow tasks wait here and, by their last word, in the shards.
     pub(crate) fn backlog(&self, queue: &str) -> u64 {
-        self.state.lock().unwrap().backlogs.get(queue).copied().unwrap_or_default()
+        let here =
+            self.state.lock().unwrap().queues.get(&(queue.to_owned(), TaskKind::Workflow.into())).map(VecDeque::len);
+        here.unwrap_or(0) as u64 + self.told(queue).iter().map(|told| told.count).sum::<u64>()
+    }
+
+    /// The last word of each shard, with what was refused then.
+    pub(crate) fn told(&self, queue: &str) -> Vec<ShardBacklog> {
+        let state = self.state.lock().unwrap();
+        state.backlogs.iter().filter(|((name, _), _)| name == queue).flat_map(|(_, told)| told.clone()).collect()
     }
 
     /// The oldest task of the queue, once there is one.
@@ -122,15 +131,17 @@ impl MatchingService for FakeMatching {
             Request::Offer(offer) => {
                 let window = state.window.unwrap_or(usize::MAX);
                 let generation = state.losses + 1;
-                if !offer.tasks.is_empty() {
-                    let backlog = offer.backlog.iter().map(|backlog| backlog.count).sum();
-                    state.backlogs.insert(partition.task_queue.clone(), backlog);
-                }
-                let queue = state.queues.entry((partition.task_queue, partition.kind)).or_default();
+                let queue = state.queues.entry((partition.task_queue.clone(), partition.kind)).or_default();
                 let room = window.saturating_sub(queue.len());
                 let accepted = offer.tasks.len().min(room);
                 let refused = offer.tasks.len() - accepted;
-                queue.extend(offer.tasks.into_iter().take(accepted));
+                queue.extend(offer.tasks[..accepted].iter().cloned());
+                if !offer.tasks.is_empty() {
+                    let alone =
+                        |task: &TaskRef| ShardBacklog { priority_key: 0, count: 1, oldest: task.scheduled_time };
+                    let told = offer.tasks[accepted..].iter().map(alone).chain(offer.backlog).collect();
+                    state.backlogs.insert((partition.task_queue, offer.shard_id), told);
+                }
                 let credit = u32::try_from(room - accepted).unwrap_or(u32::MAX);
                 state.offered += accepted;
                 state.refused += refused;

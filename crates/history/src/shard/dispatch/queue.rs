@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 
 use api::internal::ShardBacklog;
+use base::Timestamp;
 use tokio::time::Instant;
 
+use super::census::Count;
 use super::task::Waiting;
 
 /// Where a task stands: by priority, then by arrival.
@@ -74,12 +76,17 @@ impl Queue {
 
     /// As many wait as were kept, and none in the rows would go before them.
     pub(super) fn has_enough(&self, cut: Cut) -> bool {
-        self.counts.range(..=cut.priority).map(|(_, count)| count).sum::<u64>() >= cut.kept as u64
+        self.before(cut) >= cut.kept as u64
     }
 
     /// Half of what was kept is gone: time to look for the rest.
     pub(super) fn wants_more(&self) -> bool {
-        self.cut.is_some_and(|cut| self.waiting.len() * 2 < cut.kept)
+        self.cut.is_some_and(|cut| self.before(cut) * 2 < cut.kept as u64)
+    }
+
+    /// How many wait that no task in the rows is more urgent than.
+    fn before(&self, cut: Cut) -> u64 {
+        self.counts.range(..=cut.priority).map(|(_, count)| count).sum()
     }
 
     pub(super) fn push(&mut self, place: Place, task: Waiting) {
@@ -98,19 +105,19 @@ impl Queue {
         Some(task)
     }
 
-    /// What waits behind the tasks that are offered.
-    pub(super) fn backlog(&self, offered: &[Place]) -> Vec<ShardBacklog> {
-        let mut backlog = Vec::new();
-        for (&priority, &count) in &self.counts {
+    /// What waits behind the tasks that are offered, here and in the rows; a priority may be told for both.
+    pub(super) fn backlog(&self, offered: &[Place], in_rows: impl Iterator<Item = (i32, Count)>) -> Vec<ShardBacklog> {
+        let here = self.counts.iter().map(|(&priority, &count)| {
             let offered = offered.iter().filter(|place| place.0 == priority);
             let behind = offered.clone().next_back().map_or(0, |place| place.1 + 1);
-            let count = count - offered.count() as u64;
-            if count > 0 {
-                let oldest = self.waiting.range((priority, behind)..).next();
-                let oldest = oldest.map(|(_, task)| task.scheduled_time.to_proto());
-                backlog.push(ShardBacklog { priority_key: priority, count, oldest });
-            }
-        }
-        backlog
+            let oldest = self.waiting.range((priority, behind)..).next().map(|(_, task)| task.scheduled_time);
+            (priority, Count { tasks: count - offered.count() as u64, oldest })
+        });
+        let told = |(priority_key, Count { tasks, oldest })| ShardBacklog {
+            priority_key,
+            count: tasks,
+            oldest: oldest.map(Timestamp::to_proto),
+        };
+        here.chain(in_rows).filter(|(_, count)| count.tasks > 0).map(told).collect()
     }
 }

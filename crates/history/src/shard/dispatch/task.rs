@@ -3,7 +3,7 @@
 
 use api::internal::{PartitionKey, TaskKind, TaskRef};
 use base::{NamespaceId, Timestamp};
-use execution::workflow::Task;
+use execution::workflow::{ActivityTaskRef, Task, WorkflowTaskRef};
 use temporalio_protos::temporal::api::common::v1::Priority;
 
 use crate::run::RunKey;
@@ -51,7 +51,7 @@ pub(super) struct TaskKey {
 }
 
 /// All that an offer says of a task.
-pub(in crate::shard) struct Waiting {
+pub(super) struct Waiting {
     pub(super) key: TaskKey,
     pub(super) scheduled_time: Timestamp,
     /// Of a sticky task: where it goes when nobody listens there.
@@ -59,23 +59,31 @@ pub(in crate::shard) struct Waiting {
     priority: Option<Box<Priority>>,
 }
 
+/// The same, borrowed.
+struct Parts<'a> {
+    run: &'a RunKey,
+    kind: TaskKind,
+    scheduled_event_id: i64,
+    stamp: i64,
+    scheduled_time: Timestamp,
+    normal_queue: Option<&'a str>,
+    priority: Option<&'a Priority>,
+}
+
+/// How matching refers to a task.
+pub(in crate::shard) fn reference(run: &RunKey, task: &Task) -> TaskRef {
+    Parts::of(run, task).reference()
+}
+
 impl Waiting {
-    pub(in crate::shard) fn of(run: &RunKey, task: &Task) -> Self {
-        let key = |kind, scheduled_event_id, stamp| TaskKey { run: run.clone(), kind, scheduled_event_id, stamp };
-        match task {
-            Task::Workflow(task) => Self {
-                key: key(TaskKind::Workflow, task.scheduled_event_id, task.stamp),
-                scheduled_time: task.scheduled_time,
-                normal_queue: task.normal_queue.as_deref().map(Box::from),
-                priority: task.priority.clone().map(Box::new),
-            },
-            Task::Activity(task) => Self {
-                key: key(TaskKind::Activity, task.scheduled_event_id, task.stamp),
-                scheduled_time: task.scheduled_time,
-                normal_queue: None,
-                priority: task.priority.clone().map(Box::new),
-            },
-            Task::Errand(errand) => unreachable!("{errand:?} does not go to a worker"),
+    pub(super) fn of(run: &RunKey, task: &Task) -> Self {
+        let Parts { run, kind, scheduled_event_id, stamp, scheduled_time, normal_queue, priority } =
+            Parts::of(run, task);
+        Self {
+            key: TaskKey { run: run.clone(), kind, scheduled_event_id, stamp },
+            scheduled_time,
+            normal_queue: normal_queue.map(Box::from),
+            priority: priority.cloned().map(Box::new),
         }
     }
 
@@ -85,19 +93,42 @@ impl Waiting {
         key.filter(|key| *key != 0).unwrap_or(DEFAULT_PRIORITY)
     }
 
-    /// How matching refers to it.
-    pub(in crate::shard) fn reference(&self) -> TaskRef {
-        let TaskKey { run, scheduled_event_id, stamp, .. } = &self.key;
-        let Priority { priority_key, fairness_key, fairness_weight } =
-            self.priority.as_deref().cloned().unwrap_or_default();
+    pub(super) fn reference(&self) -> TaskRef {
+        let Self { key: TaskKey { ref run, kind, scheduled_event_id, stamp }, scheduled_time, .. } = *self;
+        let (normal_queue, priority) = (self.normal_queue.as_deref(), self.priority.as_deref());
+        Parts { run, kind, scheduled_event_id, stamp, scheduled_time, normal_queue, priority }.reference()
+    }
+}
+
+impl<'a> Parts<'a> {
+    fn of(run: &'a RunKey, task: &'a Task) -> Self {
+        let (kind, scheduled_event_id, stamp, scheduled_time, normal_queue, priority) = match task {
+            Task::Workflow(WorkflowTaskRef {
+                scheduled_event_id,
+                stamp,
+                scheduled_time,
+                normal_queue,
+                priority,
+                ..
+            }) => (TaskKind::Workflow, *scheduled_event_id, *stamp, *scheduled_time, normal_queue.as_deref(), priority),
+            Task::Activity(ActivityTaskRef { scheduled_event_id, stamp, scheduled_time, priority, .. }) => {
+                (TaskKind::Activity, *scheduled_event_id, *stamp, *scheduled_time, None, priority)
+            }
+            Task::Errand(errand) => unreachable!("{errand:?} does not go to a worker"),
+        };
+        Self { run, kind, scheduled_event_id, stamp, scheduled_time, normal_queue, priority: priority.as_ref() }
+    }
+
+    fn reference(self) -> TaskRef {
+        let Priority { priority_key, fairness_key, fairness_weight } = self.priority.cloned().unwrap_or_default();
         TaskRef {
-            namespace_id: run.workflow.namespace_id.as_str().to_owned(),
-            workflow_id: run.workflow.workflow_id.as_str().to_owned(),
-            run_id: run.run_id.as_str().to_owned(),
-            scheduled_event_id: *scheduled_event_id,
-            stamp: *stamp,
+            namespace_id: self.run.workflow.namespace_id.as_str().to_owned(),
+            workflow_id: self.run.workflow.workflow_id.as_str().to_owned(),
+            run_id: self.run.run_id.as_str().to_owned(),
+            scheduled_event_id: self.scheduled_event_id,
+            stamp: self.stamp,
             scheduled_time: Some(self.scheduled_time.to_proto()),
-            normal_queue: self.normal_queue.as_deref().unwrap_or_default().to_owned(),
+            normal_queue: self.normal_queue.unwrap_or_default().to_owned(),
             priority_key,
             fairness_key,
             fairness_weight,

@@ -13,17 +13,27 @@ use crate::table::{key, pending};
 /// Why rows are read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(in crate::shard) enum Aim {
-    /// Those cells again in which tasks were left to the workers that might have had them.
-    Left,
+    /// Those cells again in which tasks were skipped, since workers might have had them.
+    Skipped,
     /// Until queues that were cut have enough again; all rows at most.
     Refill,
     /// All rows.
     All,
 }
 
+/// How much was read since the search was last at the first cell.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(in crate::shard) enum Round {
+    /// Each row once, by one pass or by many.
+    Whole,
+    Partial,
+}
+
 struct Pass {
     aim: Aim,
     scan: CellScan,
+    /// The scan ends with the last cell.
+    is_to_end: bool,
     /// The cells before the place where it began.
     rest: Option<CellScan>,
 }
@@ -35,13 +45,15 @@ pub(in crate::shard) struct Search {
     wanted: Option<(Aim, u64)>,
     /// Where the last refill has ended.
     cursor: Option<Bytes>,
-    /// The last cell in which a task was left.
-    left: Option<Cell>,
+    /// The last cell in which a task was skipped.
+    skipped: Option<Cell>,
+    /// Since the first cell each piece has begun where the one before had ended.
+    is_unbroken: bool,
 }
 
 impl Search {
     pub(in crate::shard) fn new(cells: CellRange) -> Self {
-        Self { cells, pass: None, wanted: None, cursor: None, left: None }
+        Self { cells, pass: None, wanted: None, cursor: None, skipped: None, is_unbroken: false }
     }
 
     pub(in crate::shard) fn want(&mut self, aim: Aim, index: u64) {
@@ -58,21 +70,25 @@ impl Search {
         self.wanted.map(|(_, index)| index)
     }
 
-    pub(in crate::shard) fn has_left_some(&self) -> bool {
-        self.left.is_some()
+    pub(super) fn is_under_way(&self) -> bool {
+        self.pass.is_some()
     }
 
-    pub(super) fn leave(&mut self, cell: Cell) {
-        self.left = self.left.max(Some(cell));
+    pub(in crate::shard) fn has_skipped_some(&self) -> bool {
+        self.skipped.is_some()
     }
 
-    /// Begins what is wanted.
-    pub(super) fn begin(&mut self) {
-        let Some((aim, _)) = self.wanted.take() else { return };
+    pub(super) fn skip(&mut self, cell: Cell) {
+        self.skipped = self.skipped.max(Some(cell));
+    }
+
+    /// Begins what is wanted. Says whether that is at the first cell.
+    pub(super) fn begin(&mut self) -> bool {
+        let Some((aim, _)) = self.wanted.take() else { return false };
         let up_to = |last: u16| CellScan::new(CellRange { start: self.cells.start, end: last + 1 });
-        let mut pass = Pass { aim, scan: CellScan::new(self.cells), rest: None };
-        match (aim, self.left, &self.cursor) {
-            (Aim::Left, Some(last), _) => pass.scan = up_to(last.index()),
+        let mut pass = Pass { aim, scan: CellScan::new(self.cells), is_to_end: true, rest: None };
+        match (aim, self.skipped, &self.cursor) {
+            (Aim::Skipped, Some(last), _) => (pass.scan, pass.is_to_end) = (up_to(last.index()), false),
             (Aim::Refill, _, Some(cursor)) => {
                 pass.scan.return_to(cursor.clone());
                 pass.rest = Some(up_to(cell_of(cursor)));
@@ -80,9 +96,12 @@ impl Search {
             _ => {}
         }
         if aim != Aim::Refill {
-            self.left = None;
+            self.skipped = None;
         }
+        let is_at_first = pass.rest.is_none();
+        self.is_unbroken |= is_at_first;
         self.pass = Some(pass);
+        is_at_first
     }
 
     /// The next rows; `None` without a pass.
@@ -111,11 +130,12 @@ impl Search {
         is_refill
     }
 
-    /// All of a slice was used. Says whether the pass has more.
-    pub(super) fn advance(&mut self) -> bool {
-        if let Some(Pass { aim, rest: Some(scan), .. }) = self.pass.take_if(|pass| pass.scan.is_done()) {
-            self.pass = Some(Pass { aim, scan, rest: None });
-        }
-        self.pass.is_some()
+    /// All of a slice was used. Returns the round that has ended with it.
+    pub(super) fn advance(&mut self) -> Option<Round> {
+        let Pass { aim, is_to_end, rest, .. } = self.pass.take_if(|pass| pass.scan.is_done())?;
+        let round = if self.is_unbroken && is_to_end { Round::Whole } else { Round::Partial };
+        self.is_unbroken = rest.is_some();
+        self.pass = rest.map(|scan| Pass { aim, scan, is_to_end: false, rest: None });
+        Some(round)
     }
 }

@@ -1,0 +1,87 @@
+//! How many tasks wait in the PENDING rows only, and since when.
+//!
+//! Counting them as they go there and come back is not enough: nobody tells of one whose run is terminated meanwhile.
+//! But the search goes round the rows anyway. So they are counted apart, those that it has passed in this round and
+//! those ahead of it; what is still ahead at the end of a whole round is not there any more.
+
+use std::collections::BTreeMap;
+use std::mem;
+use std::sync::Arc;
+
+use base::{Cell, Timestamp};
+
+use super::task::{QueueKey, Waiting};
+use crate::shard::waiting::Round;
+
+/// Some tasks of one queue and priority.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
+pub(super) struct Count {
+    pub(super) tasks: u64,
+    /// None of them was scheduled earlier.
+    pub(super) oldest: Option<Timestamp>,
+}
+
+impl Count {
+    pub(super) fn and(self, other: Self) -> Self {
+        Self { tasks: self.tasks + other.tasks, oldest: self.oldest.into_iter().chain(other.oldest).min() }
+    }
+}
+
+#[derive(Default)]
+struct Sides {
+    passed: Count,
+    ahead: Count,
+}
+
+#[derive(Default)]
+pub(super) struct Census {
+    /// By priority.
+    queues: BTreeMap<Arc<QueueKey>, BTreeMap<i32, Sides>>,
+    /// Where the search has last found a task in this round. All of that cell counts as passed.
+    reached: Option<Cell>,
+}
+
+impl Census {
+    /// The task is left to the rows. Of more than `queues_max` queues it is not counted.
+    pub(super) fn add(&mut self, queue: &Arc<QueueKey>, task: &Waiting, queues_max: usize) {
+        if self.queues.len() >= queues_max && !self.queues.contains_key(queue) {
+            return;
+        }
+        let sides = self.queues.entry(Arc::clone(queue)).or_default().entry(task.priority()).or_default();
+        let side = if Some(task.key.run.workflow.cell) <= self.reached { &mut sides.passed } else { &mut sides.ahead };
+        *side = side.and(Count { tasks: 1, oldest: Some(task.scheduled_time) });
+    }
+
+    /// The search has come to a task that is in the rows only. Should it stay there, it is added again.
+    pub(super) fn find(&mut self, queue: &QueueKey, task: &Waiting) {
+        self.reached = Some(task.key.run.workflow.cell);
+        let Some(Sides { ahead, .. }) = self.queues.get_mut(queue).and_then(|all| all.get_mut(&task.priority())) else {
+            return;
+        };
+        *ahead = if ahead.tasks > 1 { Count { tasks: ahead.tasks - 1, ..*ahead } } else { Count::default() };
+    }
+
+    /// All are ahead of the search again.
+    pub(super) fn end(&mut self, round: Round) {
+        self.reached = None;
+        self.queues.retain(|_, priorities| {
+            priorities.retain(|_, sides| {
+                let Sides { passed, ahead } = mem::take(sides);
+                sides.ahead = if round == Round::Whole { passed } else { passed.and(ahead) };
+                sides.ahead.tasks > 0
+            });
+            !priorities.is_empty()
+        });
+    }
+
+    /// The others are known to have no tasks there.
+    pub(super) fn retain(&mut self, may_have_some: impl Fn(&QueueKey) -> bool) {
+        self.queues.retain(|queue, _| may_have_some(queue));
+    }
+
+    /// By priority.
+    pub(super) fn of(&self, queue: &QueueKey) -> impl Iterator<Item = (i32, Count)> {
+        let priorities = self.queues.get(queue).into_iter().flatten();
+        priorities.map(|(priority, sides)| (*priority, sides.passed.and(sides.ahead)))
+    }
+}
