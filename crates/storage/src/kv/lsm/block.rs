@@ -9,6 +9,8 @@ use std::ops::Bound;
 
 const HEADER_BYTES: usize = 8;
 const VARINT_BYTES_MAX: usize = 10;
+/// Of a block; to grow there step by step would be a twelfth of reading it.
+const ROWS_USUAL: usize = 256;
 /// Stands for the value of a deletion.
 const DELETED: u32 = u32::MAX;
 
@@ -43,7 +45,7 @@ impl Block {
 
     /// What it takes in memory.
     pub(super) fn bytes(&self) -> usize {
-        self.raw.len() + size_of_val(&self.rows[..])
+        self.raw.len() + self.rows.capacity() * size_of::<Place>()
     }
 
     /// A key and its value, `None` for a deletion.
@@ -104,7 +106,7 @@ pub(super) fn close(raw: &[u8], out: &mut Vec<u8>) {
 }
 
 fn places(raw: &[u8]) -> Option<Vec<Place>> {
-    let mut rows = Vec::new();
+    let mut rows = Vec::with_capacity(ROWS_USUAL);
     let mut at = 0;
     while at < raw.len() {
         let key_len = usize::try_from(read_varint(raw, &mut at)?).ok()?;
