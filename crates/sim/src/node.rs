@@ -171,6 +171,13 @@ fn configure(options: &mut Options, seed: u64) {
         options.consensus.copy_chunk_bytes = rng.random_range(1..16) << 10;
         options.consensus.copy_bytes_per_second = rng.random_range(30_000..300_000);
     }
+    // Most of what waits is in the rows only. No seed that is kept in `testdata` is among these.
+    if seed % 6 == 3 {
+        options.history.dispatch_tasks_max = rng.random_range(2..6);
+        options.history.errands_max = rng.random_range(2..6);
+        options.history.timers_max = rng.random_range(2..6);
+        options.history.cache_cold_runs_max = 0;
+    }
 }
 
 /// Once asked to: others take over what the node leads, its clients go elsewhere, its data is closed.
