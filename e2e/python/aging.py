@@ -175,10 +175,13 @@ def closed(node: Full, count: int) -> None:
 
 def backlog(node: Full, count: int) -> None:
     title = f"{count:,} tasks"
+    each = (count // node.pairs - FEW) // 2
+    if each < FEW:
+        sys.exit(f"a backlog of {count:,} is too short for {node.pairs} pairs: each takes {3 * FEW:,} tasks at least")
     node.fill(title, count, left_open(count))
     node.work_beside_new(f"{title}, another queue")
     drain = lambda count: [*exactly(count, "drain", 100), *NAME]
-    share = drain((count // node.pairs - FEW) // 2)
+    share = drain(each)
     node.beside_new(f"{title}, taken beside {MANY:,}", share, left_open(MANY), drain(MANY // 2))
     node.beside_new(f"{title}, taken beside {FEW:,}", share, left_open(FEW), drain(FEW))
     node.in_short_turns_with_new(f"{title}, taken beside {FEW:,}", drain(FEW), left_open(FEW))

@@ -7,6 +7,7 @@ acknowledges nothing that a majority has not synced.
 
 import asyncio
 import re
+import subprocess
 import sys
 
 from temporalio.api.workflowservice.v1 import StartWorkflowExecutionRequest
@@ -64,7 +65,12 @@ def main() -> None:
     for nodes, failing in ((1, (0,)), (3, (2,)), (3, (0, 1))):
         with Floor(program, nodes, failing) as floor:
             assert not asyncio.run(acknowledges(floor)), f"a start is acknowledged although nodes {failing} of {nodes} cannot sync"
+            # And not for another reason.
+            complaints = [floor.last_words(number) for number in failing]
+            assert all("Input/output error" in complaint for complaint in complaints), complaints
     print("floor: nothing is acknowledged without a sync of the leader, or without one of a follower")
+    refusal = subprocess.run([program, "127.0.0.1:0", "/nowhere/log", "127.0.0.1:1"], capture_output=True, text=True)
+    assert refusal.returncode and "no followers or two" in refusal.stderr, refusal
 
 
 main()

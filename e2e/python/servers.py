@@ -111,6 +111,7 @@ class Floor:
         self.program = program
         self.nodes = nodes
         self.failing = failing
+        self.processes: list[subprocess.Popen] = []
         self.addresses: list[str] = []
         self.pids: list[int] = []
 
@@ -121,7 +122,8 @@ class Floor:
             for number, role in enumerate([*(["--follow", address] for address in followers), followers]):
                 port = free_port()
                 command = [*(FAILING_SYNCS if number in self.failing else ()), self.program, f"127.0.0.1:{port}", f"{folder}/{number}", *role]
-                process = stack.enter_context(subprocess.Popen(command, stderr=subprocess.DEVNULL if self.failing else None))
+                process = stack.enter_context(subprocess.Popen(command, stderr=subprocess.PIPE if self.failing else None, text=True))
+                self.processes.append(process)
                 self.addresses.append(f"127.0.0.1:{port}")
                 self.pids.append(process.pid)
                 stack.callback(process.kill)
@@ -129,10 +131,14 @@ class Floor:
             self.stack = stack.pop_all()
         return self
 
+    def last_words(self, number: int) -> str:
+        """Of a failing node, once it has ended."""
+        return self.processes[number].communicate(timeout=60)[1]
+
     def __exit__(self, *_: object) -> None:
         # Or the last ones complain that the others have left.
-        for pid in self.pids:
-            os.kill(pid, signal.SIGSTOP)
+        for process in self.processes:
+            process.send_signal(signal.SIGSTOP)
         self.stack.close()
 
 
