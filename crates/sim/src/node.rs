@@ -171,7 +171,7 @@ fn configure(options: &mut Options, seed: u64) {
         options.consensus.copy_chunk_bytes = rng.random_range(1..16) << 10;
         options.consensus.copy_bytes_per_second = rng.random_range(30_000..300_000);
     }
-    // Most of what waits is in the rows only. No seed that is kept in `testdata` is among these.
+    // Most of what waits is in the rows only. Not by chance, which would change the cases that are kept.
     if seed % 6 == 3 {
         options.history.dispatch_tasks_max = rng.random_range(2..6);
         options.history.errands_max = rng.random_range(2..6);

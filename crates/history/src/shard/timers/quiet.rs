@@ -16,14 +16,13 @@ struct Known {
 pub(super) struct Quiet {
     first_cell: u16,
     cells: Vec<Known>,
-    applied_seq: u64,
 }
 
 impl Quiet {
     /// Every cell has to be read.
     pub(super) fn new(cells: CellRange) -> Self {
         let unknown = cells.cells().map(|_| Known { until: Timestamp::ZERO, seq: 0 });
-        Self { first_cell: cells.start, cells: unknown.collect(), applied_seq: 0 }
+        Self { first_cell: cells.start, cells: unknown.collect() }
     }
 
     pub(super) fn until(&self, cell: Cell) -> Timestamp {
@@ -39,15 +38,11 @@ impl Quiet {
     }
 
     /// The store has no row before `first`. That says nothing while one is on its way there.
-    pub(super) fn learn(&mut self, cell: Cell, first: Timestamp) {
+    pub(super) fn learn(&mut self, cell: Cell, first: Timestamp, applied_seq: u64) {
         let place = self.place(cell);
-        if self.cells[place].seq <= self.applied_seq {
+        if self.cells[place].seq <= applied_seq {
             self.cells[place].until = first;
         }
-    }
-
-    pub(super) fn applied(&mut self, applied_seq: u64) {
-        self.applied_seq = applied_seq;
     }
 
     fn place(&self, cell: Cell) -> usize {

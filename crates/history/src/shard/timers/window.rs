@@ -6,6 +6,7 @@
 //! A pass reads only the cells in which something may come near.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::mem;
 use std::time::Duration;
 
 use base::{Cell, CellRange, Planted, Timestamp};
@@ -30,10 +31,12 @@ pub(super) struct Window {
     near: BTreeSet<(Timestamp, RunKey)>,
     horizon: Timestamp,
     pass: Option<Pass>,
+    /// Rows that are not `near`, and that the store may not have until this proposal is applied.
     unapplied: VecDeque<(u64, Timestamp, RunKey)>,
     quiet: Quiet,
     /// The last proposal that wrote a row.
     armed_seq: u64,
+    applied_seq: u64,
 }
 
 impl Window {
@@ -50,6 +53,7 @@ impl Window {
             unapplied: VecDeque::new(),
             quiet: Quiet::new(cells),
             armed_seq: 0,
+            applied_seq: 0,
         }
     }
 
@@ -59,8 +63,7 @@ impl Window {
         if at <= self.reach() {
             self.insert(at, run.clone());
         } else {
-            self.unapplied.push_back((seq, at, run.clone()));
-            self.quiet.note(run.workflow.cell, at, seq);
+            self.leave(at, run.clone());
         }
     }
 
@@ -69,8 +72,8 @@ impl Window {
     }
 
     pub(super) fn applied(&mut self, applied_seq: u64) {
-        self.quiet.applied(applied_seq);
-        while self.unapplied.front().is_some_and(|(seq, ..)| *seq <= applied_seq) && self.pass.is_none() {
+        self.applied_seq = applied_seq;
+        while self.unapplied.front().is_some_and(|(seq, ..)| *seq <= applied_seq) {
             self.unapplied.pop_front();
         }
     }
@@ -94,7 +97,7 @@ impl Window {
             if self.quiet.until(cell) > target {
                 return Ok(None);
             }
-            self.quiet.learn(cell, first_of(kv, cell, lane)?);
+            self.quiet.learn(cell, first_of(kv, cell, lane)?, self.applied_seq);
             Ok(Some((timer::bound(cell, lane.at(Timestamp::ZERO)), timer::bound(cell, lane.at(end)))))
         })?;
         let is_done = pass.scan.is_done();
@@ -132,7 +135,8 @@ impl Window {
             Lane::Retention => CellScan::unhurried(self.cells),
         };
         self.pass = Some(Pass { scan, target });
-        let near: Vec<_> = self.unapplied.iter().filter(|(_, at, _)| *at <= target).cloned().collect();
+        let near: VecDeque<_>;
+        (near, self.unapplied) = mem::take(&mut self.unapplied).into_iter().partition(|(_, at, _)| *at <= target);
         for (_, at, run) in near {
             self.insert(at, run);
         }
@@ -150,12 +154,20 @@ impl Window {
         }
         // The furthest goes; its row brings it back once there is room.
         if let Some((at, run)) = self.near.pop_last() {
-            self.quiet.note(run.workflow.cell, at, self.armed_seq);
+            self.leave(at, run);
             let limit = at - Duration::from_nanos(1);
             self.horizon = self.horizon.min(limit);
             if let Some(pass) = &mut self.pass {
                 pass.target = pass.target.min(limit);
             }
+        }
+    }
+
+    /// The row is left to a later pass, which may begin before the store has it.
+    fn leave(&mut self, at: Timestamp, run: RunKey) {
+        self.quiet.note(run.workflow.cell, at, self.armed_seq);
+        if self.armed_seq > self.applied_seq {
+            self.unapplied.push_back((self.armed_seq, at, run));
         }
     }
 }
@@ -235,6 +247,31 @@ mod tests {
         timers.applied(6);
         // The row never shows up in the store: only memory can know of it.
         assert_eq!(run_to(&mut timers, &kv, 11, 100), [(100, run(1))]);
+    }
+
+    #[test]
+    fn rows_without_room_that_are_not_applied_yet_fire_in_time_and_once() {
+        // Within the window, and beyond it.
+        for first in [5, 100] {
+            let kv = MemoryKv::new();
+            let mut timers = Window::new(LANE, ALL, Duration::from_secs(60), 2);
+            assert_eq!(run_to(&mut timers, &kv, 0, 0), []);
+            let rows: Vec<_> = (0..5).map(|number| (first + 2 * number, run(number))).collect();
+            for (at, run) in &rows {
+                timers.arm(seconds(*at), run, 7);
+            }
+            assert_eq!(run_to(&mut timers, &kv, 1, 200), rows);
+        }
+    }
+
+    #[test]
+    fn what_is_applied_is_forgotten_during_a_pass_too() {
+        let kv = MemoryKv::new();
+        let mut timers = Window::new(LANE, ALL, Duration::from_secs(60), 50);
+        assert!(timers.scan_slice(&kv, seconds(0)).unwrap());
+        timers.arm(seconds(100), &run(1), 7);
+        timers.applied(7);
+        assert!(timers.unapplied.is_empty(), "under a flood one pass follows the other");
     }
 
     #[test]
