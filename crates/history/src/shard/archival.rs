@@ -36,8 +36,8 @@ pub(super) struct Archival {
     /// Each with the proposal that must be applied before it is read.
     queue: VecDeque<(u64, RunKey)>,
     scan: Option<CellScan>,
-    /// Rows are there that are not in the queue.
-    left_some: bool,
+    /// There are rows that are not in the queue, all of which the store has once this proposal is applied.
+    left: Option<u64>,
     pub(super) uploads: JoinSet<Uploaded>,
     under_way: BTreeSet<RunKey>,
     /// After a failure.
@@ -58,7 +58,7 @@ impl Archival {
         Self {
             queue: VecDeque::new(),
             scan: None,
-            left_some: true,
+            left: Some(0),
             uploads: JoinSet::new(),
             under_way: BTreeSet::new(),
             resume_at: None,
@@ -68,10 +68,19 @@ impl Archival {
 
     fn push(&mut self, seq: u64, run: RunKey) {
         if self.queue.len() >= QUEUE_MAX {
-            self.left_some = true;
+            self.leave(seq);
         } else if !self.under_way.contains(&run) && !self.queue.iter().any(|(_, known)| *known == run) {
             self.queue.push_back((seq, run));
         }
+    }
+
+    fn leave(&mut self, seq: u64) {
+        self.left = self.left.max(Some(seq));
+    }
+
+    /// A scan is under way, or one would find all that was left.
+    fn wants_rows(&self, applied_seq: u64) -> bool {
+        self.scan.is_some() || self.left.is_some_and(|seq| seq <= applied_seq)
     }
 
     fn is_paused(&self) -> bool {
@@ -80,7 +89,7 @@ impl Archival {
 
     /// When to try again, if there is anything.
     pub(super) fn next_retry(&self) -> Option<Instant> {
-        self.resume_at.filter(|_| self.left_some || !self.queue.is_empty())
+        self.resume_at.filter(|_| self.left.is_some() || !self.queue.is_empty())
     }
 }
 
@@ -106,7 +115,7 @@ impl Leader {
             return Ok(false);
         }
         self.archival.resume_at = None;
-        if self.archival.queue.is_empty() && (self.archival.scan.is_some() || self.archival.left_some) {
+        if self.archival.queue.is_empty() && self.archival.wants_rows(self.applied_seq) {
             self.find_expired()?;
         }
         while self.archival.uploads.len() < UPLOADS_MAX
@@ -125,14 +134,14 @@ impl Leader {
                 Err(Fault::Caller(error)) => tracing::warn!(?run, %error, "a run cannot be archived"),
             }
         }
-        let Archival { queue, scan, left_some, uploads, .. } = &self.archival;
-        Ok(uploads.len() < UPLOADS_MAX && (!queue.is_empty() || scan.is_some() || *left_some))
+        let Archival { queue, uploads, .. } = &self.archival;
+        Ok(uploads.len() < UPLOADS_MAX && (!queue.is_empty() || self.archival.wants_rows(self.applied_seq)))
     }
 
     fn find_expired(&mut self) -> Result<(), Stop> {
         let mut scan = self.archival.scan.take().unwrap_or_else(|| {
             // What is left from now on may be behind where the scan is.
-            self.archival.left_some = false;
+            self.archival.left = None;
             CellScan::new(self.context.cells)
         });
         let rows = scan.slice(&*self.context.kv, expired::range)?;
@@ -188,7 +197,7 @@ impl Leader {
         let gone = self.load(&run).and_then(|exists| {
             if exists && self.state(&run).next_event_id() != next_event_id {
                 // It has grown meanwhile, as closed runs may.
-                self.archival.push(self.next_seq, run.clone());
+                self.archival.push(self.written_seq(), run.clone());
                 return Ok(());
             }
             if exists { self.let_go(&run) } else { Ok(()) }
@@ -211,7 +220,7 @@ impl Leader {
 
     /// Those that are under way may fail, too; only the first failure makes the pause longer.
     fn pause_archival(&mut self, run: &RunKey, error: &StoreError) {
-        self.archival.left_some = true;
+        self.archival.leave(0);
         if self.archival.is_paused() {
             return;
         }
@@ -244,5 +253,22 @@ impl Leader {
             history: archive(config.history_archival_state(), &config.history_archival_uri)?,
             visibility: archive(config.visibility_archival_state(), &config.visibility_archival_uri)?,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::run::WorkflowKey;
+
+    #[test]
+    fn a_run_without_room_is_looked_for_once_its_row_is_there() {
+        let mut archival = Archival::new();
+        assert!(archival.wants_rows(0));
+        for number in 0..QUEUE_MAX {
+            archival.push(3, WorkflowKey::new("ns", &number.to_string()).run("r"));
+        }
+        archival.push(7, WorkflowKey::new("ns", "last").run("r"));
+        assert_eq!([6, 7].map(|applied_seq| archival.wants_rows(applied_seq)), [false, true]);
     }
 }

@@ -479,6 +479,11 @@ impl Leader {
         }
     }
 
+    /// The store has all that was decided so far once this proposal is applied. A scan that begins earlier may miss rows.
+    pub(super) fn written_seq(&self) -> u64 {
+        self.next_seq - u64::from(self.building.is_empty())
+    }
+
     /// What is done after the proposal `seq` is committed; it is not yet.
     pub(super) fn after(&mut self, seq: u64) -> &mut AfterCommit {
         if seq == self.next_seq {

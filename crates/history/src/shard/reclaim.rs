@@ -4,7 +4,8 @@
 //! deleted ─▶ each shard removes its executions, found by their VISIBLE rows, a bounded number at a time
 //!              └─▶ the shard of the namespace's own cell asks all others ─▶ all are done ─▶ the record goes, too
 //! ```
-//! From the moment that a shard's leader knows of the deletion, it lets nothing new begin there.
+//! From the moment that a shard's leader knows of the deletion, it lets nothing new begin there. What has begun before
+//! may not be in the rows yet, and runs have successors: so the rows are read until a scan has nothing to remove.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -40,6 +41,16 @@ enum Left {
     Something,
 }
 
+/// One scan for the executions of a namespace.
+struct Pass {
+    id: String,
+    /// It begins when this proposal is applied.
+    after_seq: u64,
+    scan: CellScan,
+    left: Left,
+    has_removed: bool,
+}
+
 /// The namespace, and whether its record is gone.
 pub(super) type Removal = (String, Result<(), Error>);
 
@@ -47,7 +58,7 @@ pub(super) type Removal = (String, Result<(), Error>);
 pub(super) struct Reclaim {
     /// Namespaces whose executions were looked for.
     done: BTreeMap<String, Left>,
-    current: Option<(String, CellScan, Left)>,
+    current: Option<Pass>,
     is_idle: bool,
     /// Of records.
     pub(super) removals: FuturesUnordered<BoxFuture<'static, Removal>>,
@@ -75,10 +86,15 @@ impl Leader {
                 self.reclaim.is_idle = true;
                 return Ok(false);
             };
-            self.reclaim.current = Some((id.to_owned(), CellScan::new(self.context.cells), Left::Nothing));
+            let (after_seq, scan) = (self.written_seq(), CellScan::new(self.context.cells));
+            self.reclaim.current =
+                Some(Pass { id: id.to_owned(), after_seq, scan, left: Left::Nothing, has_removed: false });
         }
-        let Some((id, mut scan, mut left)) = self.reclaim.current.take() else { return Ok(false) };
-        let rows = scan.slice(&*self.context.kv, |cell: Cell| visible::range(cell, &id))?;
+        let Some(mut pass) = self.reclaim.current.take_if(|pass| pass.after_seq <= self.applied_seq) else {
+            return Ok(false);
+        };
+        let rows = pass.scan.slice(&*self.context.kv, |cell: Cell| visible::range(cell, &pass.id))?;
+        let bytes_before = self.building.bytes;
         self.begin();
         for (key, _) in rows {
             let Some(run) = visible::decode(&key) else { return Err(Stop::Corrupt("a key of the VISIBLE table")) };
@@ -87,17 +103,18 @@ impl Leader {
                 Err(Fault::Stop(stop)) => return Err(stop),
                 Err(Fault::Caller(error)) => {
                     tracing::warn!(?run, %error, "a run of a deleted namespace stays");
-                    left = Left::Something;
+                    pass.left = Left::Something;
                 }
             }
         }
-        if scan.is_done() {
-            if self.context.cells.contains(cell_of(&id, "")) {
-                self.remove_record(id.clone(), Duration::ZERO);
+        pass.has_removed |= self.building.bytes > bytes_before;
+        if !pass.scan.is_done() {
+            self.reclaim.current = Some(pass);
+        } else if !pass.has_removed {
+            if self.context.cells.contains(cell_of(&pass.id, "")) {
+                self.remove_record(pass.id.clone(), Duration::ZERO);
             }
-            self.reclaim.done.insert(id, left);
-        } else {
-            self.reclaim.current = Some((id, scan, left));
+            self.reclaim.done.insert(pass.id, pass.left);
         }
         Ok(true)
     }

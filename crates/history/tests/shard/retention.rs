@@ -222,6 +222,23 @@ fn a_deleted_namespace_leaves_nothing() {
 }
 
 #[test]
+fn a_deleted_namespace_leaves_nothing_of_what_was_still_being_written() {
+    let world = World::new();
+    world.live(async |life| {
+        world.disk.set_sync_latency(Duration::from_millis(100));
+        let starts = (0..8).map(async |number| {
+            tokio::time::sleep(Duration::from_millis(40 * number)).await;
+            life.client.start_with(life.client.start_request(&format!("w{number}"))).await.is_ok()
+        });
+        let (started, ()) = tokio::join!(futures_util::future::join_all(starts), life.delete_namespace());
+        assert!(started.contains(&true) && started.contains(&false), "{started:?}");
+        until(async || !life.knows_namespace()).await;
+        tokio::time::sleep(MARGIN).await;
+        assert_eq!(rows(life), 0);
+    });
+}
+
+#[test]
 fn the_record_of_a_deleted_namespace_stays_as_long_as_was_asked_for() {
     const HOUR: Duration = Duration::from_secs(3600);
     World::new().live(async |life| {
