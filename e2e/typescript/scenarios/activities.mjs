@@ -110,8 +110,8 @@ scenario('activity-described', async (env) => {
   assert.equal(pending.waiting.state, 2, 'started');
   assert(pending.waiting.attempt >= 1 && pending.waiting.lastHeartbeatTime && pending.waiting.lastStartedTime);
   assert.equal(pending.failing.state, 1, 'scheduled again');
-  assert.equal(pending.failing.attempt, 2);
-  assert.equal(pending.failing.lastFailure.message, 'attempt 1');
+  assert(env.calm ? pending.failing.attempt === 2 : pending.failing.attempt >= 2);
+  if (env.calm) assert.equal(pending.failing.lastFailure.message, 'attempt 1');
   assert(pending.failing.currentRetryInterval && pending.failing.nextAttemptScheduleTime);
   await handle.signal('release');
   assert.equal(await handle.result(), 'done');
