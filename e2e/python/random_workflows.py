@@ -73,6 +73,12 @@ for name in ("temporalio.activity", "temporalio.workflow", "temporalio.worker"):
     logging.getLogger(name).setLevel(logging.CRITICAL)
 
 
+def is_closing(error: RPCError) -> bool:
+    """A run that has tried to close takes no updates while its next task is out. The SDK repeats them for
+    ten seconds from the first try, of which an update may have spent most with the task before."""
+    return error.status == RPCStatusCode.RESOURCE_EXHAUSTED and error.message.endswith("workflow is closing")
+
+
 class Life:
     """One program on the server: what clients do to it while it runs, and what must be true afterwards."""
 
@@ -167,7 +173,7 @@ class Life:
                 return await handle.execute_update("bump", args=[number, pause], id=f"update-{number}")
             except RPCError as error:
                 aborted = error.status in (RPCStatusCode.NOT_FOUND, RPCStatusCode.FAILED_PRECONDITION)
-                if not aborted or self.is_over(error) or time.monotonic() > deadline:
+                if not (aborted or is_closing(error)) or self.is_over(error) or time.monotonic() > deadline:
                     raise
             except WorkflowUpdateRPCTimeoutOrCancelledError:
                 if time.monotonic() > deadline:
