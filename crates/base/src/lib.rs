@@ -1,4 +1,4 @@
-//! The vocabulary of every other crate: ids, time, placement cells, the form of search
+//! The vocabulary of every other crate: ids, time, placement cells, priorities, the form of search
 //! conditions, the seams [`Clock`] and [`Entropy`], and what the simulator plants and counts. It holds no behaviour that a reader would look for
 //! elsewhere and never grows helpers.
 
@@ -11,6 +11,7 @@ mod mishap;
 mod net;
 mod planted;
 mod port;
+mod priority;
 mod reached;
 mod schedule;
 mod search_attribute;
@@ -24,6 +25,7 @@ pub use mishap::Mishap;
 pub use net::{Accepted, Certified, Io, Listener, Net, TcpNet, host_of};
 pub use planted::Planted;
 pub use port::free_port;
+pub use priority::PriorityLevel;
 pub use reached::Reached;
 pub use schedule::{DIVISION_ATTRIBUTE, SCHEDULE_DIVISION, SCHEDULE_INFO_FIELD, SCHEDULE_PAUSED_ATTRIBUTE};
 pub use search_attribute::{

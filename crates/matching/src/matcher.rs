@@ -21,6 +21,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use base::PriorityLevel;
+
 use crate::limiter::Limiter;
 
 /// Grows with every poll of this node.
@@ -33,16 +35,17 @@ pub(crate) struct Rank(pub u8);
 
 impl Rank {
     pub(crate) const QUERY: Self = Self(0);
-    /// Tasks have priorities 1 to 5; this is the one of tasks that name none.
-    pub(crate) const DEFAULT: Self = Self(3);
-    pub(crate) const LAST: Self = Self(5);
+    /// Of tasks that name no priority.
+    pub(crate) const DEFAULT: Self = Self::of(PriorityLevel::DEFAULT);
+    pub(crate) const LAST: Self = Self::of(PriorityLevel::LAST);
+
+    pub(crate) const fn of(level: PriorityLevel) -> Self {
+        Self(level.key())
+    }
 
     /// The rank of a task with this priority key.
     pub(crate) fn of_priority(key: i32) -> Self {
-        match u8::try_from(key) {
-            Ok(0) | Err(_) => Self::DEFAULT,
-            Ok(key) => Self(key).min(Self::LAST),
-        }
+        Self::of(PriorityLevel::of(key))
     }
 }
 

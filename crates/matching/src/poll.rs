@@ -113,7 +113,7 @@ impl Handle {
         let owned = self.inner.upstream.owns(partition);
         let end = if owned { end } else { end.min(arrived + config.misrouted_poll) };
         loop {
-            let (answer, matched, fused) = match ticket.wait(end).await {
+            let (answer, matched) = match ticket.wait(end).await {
                 Delivery::End => {
                     count::empty(namespace, key);
                     return Ok(Bytes::new());
@@ -121,7 +121,11 @@ impl Handle {
                 Delivery::Reserved(answer, serving) => {
                     ticket.serving = serving;
                     let matched = Instant::now();
-                    (ticket.receive(answer, deadline).await, matched, true)
+                    let answer = ticket.receive(answer, deadline).await;
+                    if answer.is_some() {
+                        count::served(namespace, key, true, matched.elapsed());
+                    }
+                    (answer, matched)
                 }
                 Delivery::Work(held, serving) => {
                     ticket.serving = serving;
@@ -134,14 +138,10 @@ impl Handle {
                         count::served(namespace, key, ticket.was_waiting, since_due);
                         ticket.count_dispatch(rank);
                     }
-                    (answer, matched, false)
+                    (answer, matched)
                 }
             };
             if let Some(answer) = answer {
-                if fused {
-                    count::served(namespace, key, true, matched.elapsed());
-                    ticket.count_fused();
-                }
                 return Ok(match ticket.scaling(matched - arrived) {
                     Some(decision) => ticket.with_decision(&answer, decision),
                     None => answer,
@@ -246,7 +246,9 @@ impl Ticket<'_> {
         self.promised = None;
         let mut fused = fused.ok()?;
         let answer = fused.response.take();
-        if answer.is_none() {
+        if answer.is_some() {
+            self.count_fused(Rank::of_priority(fused.task.priority_key));
+        } else {
             let task = self.handle.lock().adopt(fused);
             self.handle.step(self.key, task);
         }
@@ -285,16 +287,16 @@ impl Ticket<'_> {
     fn count_dispatch(&self, rank: Rank) {
         let now = self.handle.now();
         if let Some(slot) = self.handle.lock().partitions.get_mut(self.key) {
-            slot.dispatched.add(rank, now);
+            slot.dispatched.add(rank, 1, now);
         }
     }
 
     /// A task that its shard brought here itself was never offered.
-    fn count_fused(&self) {
+    fn count_fused(&self, rank: Rank) {
         let now = self.handle.now();
         if let Some(slot) = self.handle.lock().partitions.get_mut(self.key) {
-            slot.added.add(Rank::DEFAULT, now);
-            slot.dispatched.add(Rank::DEFAULT, now);
+            slot.added.add(rank, 1, now);
+            slot.dispatched.add(rank, 1, now);
         }
     }
 

@@ -14,7 +14,7 @@ use api::internal::{
     PartitionKey, StickyQueueUnavailable, TaskRef, history_request,
 };
 use async_trait::async_trait;
-use base::{Clock, Entropy, NodeId, Timestamp, cell_of};
+use base::{Clock, Entropy, NodeId, PriorityLevel, Timestamp, cell_of};
 use bytes::Bytes;
 use cluster::{FusedTask, MatchingService, Poll, Reservation};
 use futures_util::stream::{FuturesUnordered, StreamExt};
@@ -287,8 +287,6 @@ impl Handle {
             };
             accepted += 1;
             unsettled.push(effects);
-            let slot = state.partitions.get_mut(key).expect("it was loaded above");
-            slot.added.add(rank, now);
         }
         for task in tasks {
             let scheduled = task.scheduled_time.as_ref().map(Timestamp::from_proto);
@@ -296,6 +294,9 @@ impl Handle {
         }
         let room = config.tasks_max.saturating_sub(state.tasks);
         let slot = state.partitions.get_mut(key).expect("it was loaded above");
+        for (level, count) in PriorityLevel::ALL.into_iter().zip(offer.added).filter(|(_, count)| *count > 0) {
+            slot.added.add(Rank::of(level), u32::try_from(count).unwrap_or(u32::MAX), now);
+        }
         slot.backlogs.note(offer.shard_id, backlog, now);
         if accepted > 0 && slot.workers.len() == 0 {
             count::unpolled(namespace, key, u64::from(accepted));

@@ -42,8 +42,8 @@ impl Rate {
 pub(crate) struct Rates([Rate; Rank::LAST.0 as usize + 1]);
 
 impl Rates {
-    pub(crate) fn add(&mut self, rank: Rank, now: Duration) {
-        self.0[usize::from(rank.0)].add(1, now);
+    pub(crate) fn add(&mut self, rank: Rank, count: u32, now: Duration) {
+        self.0[usize::from(rank.0)].add(count, now);
     }
 
     pub(crate) fn all(&self, now: Duration) -> f64 {

@@ -27,6 +27,7 @@ use api::Error;
 use api::internal::matching_request::Request;
 use api::internal::matching_response::Response;
 use api::internal::{MatchingRequest, MatchingResponse, OfferTasks, TaskKind, TaskRef};
+use base::PriorityLevel;
 use execution::workflow::Task;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
@@ -107,11 +108,15 @@ impl Dispatch {
         }
     }
 
-    /// Takes the task, unless it is known already or there is no room.
+    /// Takes a new task, unless it was found already or there is no room.
     pub(super) fn push(&mut self, run: &RunKey, task: &Task, tasks_max: usize) {
-        let waiting = Waiting::of(run, task);
+        let (queue, waiting) = (self.key_of(run, task), Waiting::of(run, task));
+        let priority = waiting.priority();
         if !self.outstanding.contains_key(&waiting.key) {
-            self.take(self.key_of(run, task), waiting, tasks_max);
+            self.take(Arc::clone(&queue), waiting, tasks_max);
+        }
+        if let Some(state) = self.queues.get_mut(&queue) {
+            state.count_added(priority);
         }
     }
 
@@ -168,7 +173,7 @@ impl Dispatch {
     }
 
     /// Whether a task of the queue waits here. If not, it is found in the PENDING rows later.
-    fn keeps(&mut self, queue: &QueueKey, priority: i32, tasks_max: usize) -> bool {
+    fn keeps(&mut self, queue: &QueueKey, priority: PriorityLevel, tasks_max: usize) -> bool {
         let comes_after_cut =
             |dispatch: &mut Self| dispatch.queues.get_mut(queue).is_some_and(|queue| queue.leaves(priority));
         if comes_after_cut(self) {
@@ -292,7 +297,8 @@ impl Dispatch {
         let (places, tasks): (Vec<_>, Vec<_>) =
             queue.waiting.iter().take(tasks_max).map(|(place, task)| (*place, task.reference())).unzip();
         let backlog = queue.backlog(&places, self.census.of(&key));
-        let offer = OfferTasks { tasks, shard_id: context.shard.0, backlog };
+        let added = if tasks.is_empty() { Vec::new() } else { queue.take_added() };
+        let offer = OfferTasks { tasks, shard_id: context.shard.0, backlog, added };
         queue.offered = Some(places);
         let request = Box::new(MatchingRequest {
             namespace_id: key.namespace_id.as_str().to_owned(),

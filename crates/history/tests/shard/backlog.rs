@@ -169,6 +169,33 @@ fn urgent_tasks_go_first_also_from_the_rows() {
     });
 }
 
+#[test]
+fn each_task_is_told_as_added_once_and_while_it_is_still_far_back() {
+    world().live(async |life| {
+        start(life, "usual", BACKLOG, 0).await;
+        start(life, "urgent", 30, 1).await;
+        assert_eq!(counted(life).await, BACKLOG + 30);
+        assert_eq!(life.matching.added(), [30, 0, BACKLOG as u64, 0, 0]);
+        for _ in 0..BACKLOG + 30 {
+            complete_one(life).await;
+        }
+        assert_eq!(life.matching.added(), [30, 0, BACKLOG as u64, 0, 0]);
+    });
+}
+
+#[test]
+fn offers_do_not_grow_with_the_priority_keys_that_clients_make_up() {
+    world().live(async |life| {
+        for key in 200..400 {
+            start(life, &key.to_string(), 1, key).await;
+        }
+        assert_eq!(counted(life).await, 200);
+        // Of each shard: the one that was refused, those in memory, those in the rows.
+        let told = life.matching.told(QUEUE).len();
+        assert!(told <= 2 * 3, "{told} counts");
+    });
+}
+
 fn is_of_first_shard(life: &Life, workflow_id: &str) -> bool {
     base::cell_of(&life.client.namespace_id, workflow_id).index() < base::CELLS / 2
 }

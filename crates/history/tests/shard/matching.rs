@@ -44,6 +44,8 @@ struct State {
     deaf: usize,
     /// What the shards told of tasks that they keep back, by queue and shard: the last word counts.
     backlogs: BTreeMap<(String, u32), Vec<ShardBacklog>>,
+    /// All that they told of new tasks, by priority.
+    added: [u64; 5],
 }
 
 impl FakeMatching {
@@ -70,6 +72,10 @@ impl FakeMatching {
     pub(crate) fn told(&self, queue: &str) -> Vec<ShardBacklog> {
         let state = self.state.lock().unwrap();
         state.backlogs.iter().filter(|((name, _), _)| name == queue).flat_map(|(_, told)| told.clone()).collect()
+    }
+
+    pub(crate) fn added(&self) -> [u64; 5] {
+        self.state.lock().unwrap().added
     }
 
     /// The oldest task of the queue, once there is one.
@@ -129,6 +135,7 @@ impl MatchingService for FakeMatching {
                 return Err(Error::Unavailable("the node is starting".into()));
             }
             Request::Offer(offer) => {
+                state.added.iter_mut().zip(&offer.added).for_each(|(all, added)| *all += added);
                 let window = state.window.unwrap_or(usize::MAX);
                 let generation = state.losses + 1;
                 let queue = state.queues.entry((partition.task_queue.clone(), partition.kind)).or_default();

@@ -222,7 +222,8 @@ impl Bed {
 
     async fn offer(&self, kind: TaskKind, sticky: bool, runs: &[&str]) -> OfferTasksResponse {
         let tasks = runs.iter().map(|run| task(run)).collect();
-        match self.call(key(kind, sticky), Request::Offer(OfferTasks { tasks, ..Default::default() })).await.unwrap() {
+        let offer = OfferTasks { tasks, added: vec![0, 0, runs.len() as u64], ..Default::default() };
+        match self.call(key(kind, sticky), Request::Offer(offer)).await.unwrap() {
             Response::Offer(response) => response,
             other => panic!("an offer was answered with {other:?}"),
         }
@@ -623,6 +624,20 @@ async fn a_reserved_poller_gets_the_committed_task_or_its_place_back() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_task_for_a_reserved_poller_counts_for_the_rates_of_its_priority() {
+    with_service(|bed| async move {
+        let poll = bed.poll(ACT, false, "a").await;
+        let urgent = FusedTask { task: TaskRef { priority_key: 1, ..task("r1") }, ..fused("r1", Some("fused")) };
+        bed.reserve().unwrap().deliver.send(urgent).unwrap();
+        assert_eq!(answer(poll).await, "fused");
+        let told = described(&bed, ACT).await.stats_by_priority_key;
+        let has_rates = |key| told.get(&key).map(|stats| (stats.tasks_add_rate > 0.0, stats.tasks_dispatch_rate > 0.0));
+        assert_eq!((has_rates(1), has_rates(3)), (Some((true, true)), Some((false, false))));
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_workflow_task_whose_poller_left_goes_to_the_next() {
     with_service(|bed| async move {
         let left = bed.poll(WF, false, "a").await;
@@ -834,7 +849,7 @@ async fn backlogs_count_what_the_shards_keep_until_they_are_silent() {
             let tasks = runs.iter().map(|run| TaskRef { priority_key, ..task(run) }).collect();
             let oldest = Some(Timestamp::from_millis(990_000).to_proto());
             let backlog = (count > 0).then_some(ShardBacklog { priority_key, count, oldest });
-            Request::Offer(OfferTasks { tasks, shard_id, backlog: backlog.into_iter().collect() })
+            Request::Offer(OfferTasks { tasks, shard_id, backlog: backlog.into_iter().collect(), added: vec![] })
         };
         bed.call(key(WF, false), offer(1, 0, &["a", "b", "c", "d", "e"], 7)).await.unwrap();
         bed.call(key(WF, false), offer(2, 1, &["x"], 30)).await.unwrap();
@@ -851,6 +866,21 @@ async fn backlogs_count_what_the_shards_keep_until_they_are_silent() {
         assert_eq!(answer(bed.poll(WF, false, "a").await).await, "x");
         pass(6).await;
         assert_eq!(described(&bed, WF).await.stats.unwrap().approximate_backlog_count, 3);
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn tasks_count_as_added_when_they_are_scheduled_and_not_when_they_are_taken() {
+    with_service(|bed| async move {
+        let offer = |run, added| Request::Offer(OfferTasks { tasks: vec![task(run)], added, ..Default::default() });
+        bed.call(key(WF, false), offer("old", vec![])).await.unwrap();
+        assert!(described(&bed, WF).await.stats.unwrap().tasks_add_rate < f32::EPSILON);
+        bed.call(key(WF, false), offer("new", vec![30, 0, 600])).await.unwrap();
+        let told = described(&bed, WF).await;
+        let rates = [told.stats.unwrap(), told.stats_by_priority_key[&1], told.stats_by_priority_key[&3]];
+        // Over half a minute.
+        assert_eq!(rates.map(|stats| format!("{:.1}", stats.tasks_add_rate)), ["21.0", "1.0", "20.0"]);
     })
     .await;
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::mem;
 use std::sync::Arc;
 
-use base::{Cell, Timestamp};
+use base::{Cell, PriorityLevel, Timestamp};
 
 use super::task::{QueueKey, Waiting};
 use crate::shard::waiting::Round;
@@ -35,8 +35,7 @@ struct Sides {
 
 #[derive(Default)]
 pub(super) struct Census {
-    /// By priority.
-    queues: BTreeMap<Arc<QueueKey>, BTreeMap<i32, Sides>>,
+    queues: BTreeMap<Arc<QueueKey>, BTreeMap<PriorityLevel, Sides>>,
     /// Where the search has last found a task in this round. All of that cell counts as passed.
     reached: Option<Cell>,
 }
@@ -79,8 +78,7 @@ impl Census {
         self.queues.retain(|queue, _| may_have_some(queue));
     }
 
-    /// By priority.
-    pub(super) fn of(&self, queue: &QueueKey) -> impl Iterator<Item = (i32, Count)> {
+    pub(super) fn of(&self, queue: &QueueKey) -> impl Iterator<Item = (PriorityLevel, Count)> {
         let priorities = self.queues.get(queue).into_iter().flatten();
         priorities.map(|(priority, sides)| (*priority, sides.passed.and(sides.ahead)))
     }

@@ -3,14 +3,16 @@
 use std::collections::BTreeMap;
 
 use api::internal::ShardBacklog;
-use base::Timestamp;
+use base::{PriorityLevel, Timestamp};
 use tokio::time::Instant;
 
 use super::census::Count;
 use super::task::Waiting;
 
 /// Where a task stands: by priority, then by arrival.
-pub(super) type Place = (i32, u64);
+pub(super) type Place = (PriorityLevel, u64);
+
+type ByPriority = [u64; PriorityLevel::ALL.len()];
 
 /// Some tasks of a queue are in the PENDING rows only.
 #[derive(Clone, Copy)]
@@ -18,7 +20,7 @@ pub(super) struct Cut {
     /// How many stayed here.
     pub(super) kept: usize,
     /// None of the others is more urgent than this.
-    pub(super) priority: i32,
+    pub(super) priority: PriorityLevel,
 }
 
 impl Cut {
@@ -31,8 +33,10 @@ impl Cut {
 #[derive(Default)]
 pub(super) struct Queue {
     pub(super) waiting: BTreeMap<Place, Waiting>,
-    /// How many wait, by priority.
-    counts: BTreeMap<i32, u64>,
+    /// How many wait.
+    counts: ByPriority,
+    /// How many were scheduled since the last offer, wherever they wait now.
+    added: ByPriority,
     /// The offer under way, if there is one; an empty one is a question.
     pub(super) offered: Option<Vec<Place>>,
     /// Until then only starts of its tasks make another offer worth while.
@@ -67,7 +71,7 @@ impl Queue {
     }
 
     /// Leaves a new task to the PENDING rows if it comes after some that are there only, and says so.
-    pub(super) fn leaves(&mut self, priority: i32) -> bool {
+    pub(super) fn leaves(&mut self, priority: PriorityLevel) -> bool {
         let is_last = self.waiting.last_key_value().is_some_and(|(last, _)| priority >= last.0);
         let Some(cut) = self.cut.as_mut().filter(|_| is_last) else { return false };
         cut.priority = cut.priority.min(priority);
@@ -86,35 +90,45 @@ impl Queue {
 
     /// How many wait that no task in the rows is more urgent than.
     fn before(&self, cut: Cut) -> u64 {
-        self.counts.range(..=cut.priority).map(|(_, count)| count).sum()
+        self.counts[..=cut.priority.index()].iter().sum()
     }
 
     pub(super) fn push(&mut self, place: Place, task: Waiting) {
-        *self.counts.entry(place.0).or_default() += 1;
+        self.counts[place.0.index()] += 1;
         self.waiting.insert(place, task);
     }
 
     pub(super) fn remove(&mut self, place: &Place) -> Option<Waiting> {
         let task = self.waiting.remove(place)?;
-        if let Some(count) = self.counts.get_mut(&place.0) {
-            *count -= 1;
-            if *count == 0 {
-                self.counts.remove(&place.0);
-            }
-        }
+        self.counts[place.0.index()] -= 1;
         Some(task)
     }
 
+    pub(super) fn count_added(&mut self, priority: PriorityLevel) {
+        self.added[priority.index()] += 1;
+    }
+
+    /// For an offer. If that is lost, so is this: better too low a rate than tasks that count twice.
+    pub(super) fn take_added(&mut self) -> Vec<u64> {
+        let levels = self.added.iter().rposition(|added| *added > 0).map_or(0, |last| last + 1);
+        std::mem::take(&mut self.added)[..levels].to_vec()
+    }
+
     /// What waits behind the tasks that are offered, here and in the rows; a priority may be told for both.
-    pub(super) fn backlog(&self, offered: &[Place], in_rows: impl Iterator<Item = (i32, Count)>) -> Vec<ShardBacklog> {
-        let here = self.counts.iter().map(|(&priority, &count)| {
+    pub(super) fn backlog(
+        &self,
+        offered: &[Place],
+        in_rows: impl Iterator<Item = (PriorityLevel, Count)>,
+    ) -> Vec<ShardBacklog> {
+        let counts = PriorityLevel::ALL.into_iter().zip(self.counts).filter(|(_, count)| *count > 0);
+        let here = counts.map(|(priority, count)| {
             let offered = offered.iter().filter(|place| place.0 == priority);
             let behind = offered.clone().next_back().map_or(0, |place| place.1 + 1);
             let oldest = self.waiting.range((priority, behind)..).next().map(|(_, task)| task.scheduled_time);
             (priority, Count { tasks: count - offered.count() as u64, oldest })
         });
-        let told = |(priority_key, Count { tasks, oldest })| ShardBacklog {
-            priority_key,
+        let told = |(priority, Count { tasks, oldest }): (PriorityLevel, _)| ShardBacklog {
+            priority_key: priority.key().into(),
             count: tasks,
             oldest: oldest.map(Timestamp::to_proto),
         };

@@ -2,13 +2,11 @@
 //! gets strings of its own only when it is offered.
 
 use api::internal::{PartitionKey, TaskKind, TaskRef};
-use base::{NamespaceId, Timestamp};
+use base::{NamespaceId, PriorityLevel, Timestamp};
 use execution::workflow::{ActivityTaskRef, Task, WorkflowTaskRef};
 use temporalio_protos::temporal::api::common::v1::Priority;
 
 use crate::run::RunKey;
-
-const DEFAULT_PRIORITY: i32 = 3;
 
 /// A task queue as the shard sees it; ordered, so that a run of the loop is reproducible.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -87,10 +85,8 @@ impl Waiting {
         }
     }
 
-    /// Lower goes first.
-    pub(super) fn priority(&self) -> i32 {
-        let key = self.priority.as_ref().map(|priority| priority.priority_key);
-        key.filter(|key| *key != 0).unwrap_or(DEFAULT_PRIORITY)
+    pub(super) fn priority(&self) -> PriorityLevel {
+        PriorityLevel::of(self.priority.as_ref().map_or(0, |priority| priority.priority_key))
     }
 
     pub(super) fn reference(&self) -> TaskRef {
