@@ -80,7 +80,7 @@ impl Program {
         let folder = shell::target().join("pgo");
         let mut build = shell::cargo_command();
         build.args(["build", "--profile", "shipped", "--target", target]);
-        // `fat` works on one core, and here it would twice.
+        // `fat` works on one core, and saves nothing beside a profile.
         build.arg(r#"--config=profile.shipped.lto="thin""#);
         // Joined with the flags of the workspace.
         build.arg(format!("--config=build.rustflags={flags:?}")).env("CARGO_TARGET_DIR", &folder);
