@@ -10,7 +10,7 @@ import sys
 import time
 import uuid
 from collections import Counter
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 from typing import Any
@@ -20,6 +20,7 @@ from temporalio.api.enums.v1 import EventType
 from temporalio.api.history.v1 import HistoryEvent
 from temporalio.client import Client, WorkflowHandle, WorkflowHistory
 from temporalio.common import RetryPolicy
+from temporalio.exceptions import WorkflowAlreadyStartedError
 from temporalio.service import RPCError, RPCStatusCode
 from temporalio.worker import Replayer, UnsandboxedWorkflowRunner, Worker
 
@@ -86,6 +87,19 @@ async def eventually(condition: Callable[[], Awaitable[Any]], seconds: float = 6
     return answer
 
 
+async def start(client: Client, workflow: Any, args: Sequence[Any], options: dict[str, Any], may_be_repeated: bool) -> WorkflowHandle:
+    """Only the first run of a chain knows a start again whose answer was lost. Later ones refuse it."""
+    try:
+        return await client.start_workflow(workflow, args=args, **options)
+    except WorkflowAlreadyStartedError as error:
+        if not may_be_repeated:
+            raise
+        history = await client.get_workflow_handle(options["id"], run_id=error.run_id).fetch_history()
+        first = attributes(history.events[0]).first_execution_run_id
+        assert first != error.run_id, "the run that a start has made does not know it again"
+        return WorkflowHandle(client, options["id"], result_run_id=first, first_execution_run_id=first)
+
+
 class Env:
     """What a scenario has to itself. `calm` is false while nodes are killed: then attempts may be lost and repeated."""
 
@@ -124,7 +138,8 @@ class Env:
         options.setdefault("task_queue", self.queue)
         options.setdefault("id", self.id(suffix))
         client = options.pop("client", self.client)
-        return self.track(await client.start_workflow(workflow, args=args, **options))
+        is_new = all(handle.id != options["id"] for handle in self.handles)
+        return self.track(await start(client, workflow, args, options, may_be_repeated=is_new and not self.calm))
 
     def track(self, handle: WorkflowHandle) -> WorkflowHandle:
         self.handles.append(handle)
@@ -133,13 +148,17 @@ class Env:
     async def execute(self, workflow: Any, *args: Any, **options: Any) -> Any:
         return await (await self.start(workflow, *args, **options)).result()
 
-    async def terminate(self, handle: WorkflowHandle, *details: Any, reason: str | None = None) -> None:
-        """While nodes are killed the SDK's own repetition may find that the first call, unanswered, has worked."""
+    async def ending(self, call: Awaitable[Any]) -> None:
+        """A call that ends something. Where answers are lost its repetition finds that gone; what the scenario
+        asserts next shows that the first one worked."""
         try:
-            await handle.terminate(*details, reason=reason)
+            await call
         except RPCError as error:
             if self.calm or error.status != RPCStatusCode.NOT_FOUND:
                 raise
+
+    async def terminate(self, handle: WorkflowHandle, *details: Any, reason: str | None = None) -> None:
+        await self.ending(handle.terminate(*details, reason=reason))
 
     async def history(self, handle: WorkflowHandle) -> WorkflowHistory:
         """Of the very run that the handle was started with."""
@@ -156,6 +175,15 @@ class Env:
             return history if kinds(history).count(name) >= count else None
 
         return await eventually(there)
+
+    async def task_failure(self, handle: WorkflowHandle) -> Any:
+        """How a workflow task fails again and again. Only its first attempt leaves events: `None` when that was lost."""
+
+        async def known() -> list[Any]:
+            attempt = (await handle.describe()).raw_description.pending_workflow_task.attempt
+            return all_of(await self.history(handle), "WorkflowTaskFailed") or ([None] if attempt > 2 and not self.calm else [])
+
+        return (await eventually(known))[0]
 
     async def tell(self) -> None:
         """Prints the histories of the runs of a scenario that failed, as far as they can be had."""

@@ -17,6 +17,7 @@ import time
 import traceback
 import uuid
 from collections import Counter
+from collections.abc import AsyncIterator
 from datetime import timedelta
 
 from google.protobuf import text_format
@@ -45,6 +46,7 @@ from temporalio.service import RetryConfig, RPCError, RPCStatusCode
 from temporalio.worker import Replayer, UnsandboxedWorkflowRunner, Worker
 
 import ending
+import harness
 import laws
 import programs
 from servers import DevServer
@@ -74,7 +76,7 @@ for name in ("temporalio.activity", "temporalio.workflow", "temporalio.worker"):
 
 
 def is_closing(error: RPCError) -> bool:
-    """A run that has tried to close takes no updates while its next task is out. The SDK repeats them for
+    """A run that has tried to close takes no updates and signals while its next task is out. The SDK repeats them for
     ten seconds from the first try, of which an update may have spent most with the task before."""
     return error.status == RPCStatusCode.RESOURCE_EXHAUSTED and error.message.endswith("workflow is closing")
 
@@ -128,7 +130,7 @@ class Life:
                 )
                 assert await update == 0
                 return await start.workflow_handle()
-        return await self.client.start_workflow("program", job, **options)
+        return await harness.start(self.client, "program", [job], options, may_be_repeated=self.rough)
 
     async def moment(self) -> None:
         await asyncio.sleep(self.rng.choice([0, 0.01, 0.1, 0.3]) * self.rng.random())
@@ -145,13 +147,25 @@ class Life:
         return closed and (self.program["ending"] == "cancel" or started_with_all)
 
     async def signals(self, handle: WorkflowHandle) -> None:
-        try:
-            for number in range(self.program["signals"]):
-                await self.moment()
-                await handle.signal("tell", args=[number, "x" * self.rng.choice([0, 10, 3000])])
-        except RPCError as error:
-            if not self.is_over(error):
-                raise
+        for number in range(self.program["signals"]):
+            await self.moment()
+            try:
+                await self.signal(handle, number, "x" * self.rng.choice([0, 10, 3000]))
+            except RPCError as error:
+                # Only the run that took a signal knows its repetition. That the last one came, the result shows.
+                is_last = number == self.program["signals"] - 1
+                if not (self.is_over(error) or self.rough and is_last and error.status == RPCStatusCode.NOT_FOUND):
+                    raise
+                return
+
+    async def signal(self, handle: WorkflowHandle, number: int, ballast: str) -> None:
+        deadline = time.monotonic() + PATIENCE_SECONDS
+        while True:
+            try:
+                return await handle.signal("tell", args=[number, ballast])
+            except RPCError as error:
+                if not is_closing(error) or time.monotonic() > deadline:
+                    raise
 
     async def updates(self, handle: WorkflowHandle) -> None:
         try:
@@ -171,7 +185,12 @@ class Life:
         while True:
             try:
                 return await handle.execute_update("bump", args=[number, pause], id=f"update-{number}")
-            except RPCError as error:
+            except (RPCError, WorkflowUpdateFailedError) as error:
+                # Only the run that did an update knows its repetition.
+                if self.rough and (done := await self.results_of_updates()).get(f"update-{number}") is not None:
+                    return done[f"update-{number}"]
+                if not isinstance(error, RPCError):
+                    raise
                 aborted = error.status in (RPCStatusCode.NOT_FOUND, RPCStatusCode.FAILED_PRECONDITION)
                 if not (aborted or is_closing(error)) or self.is_over(error) or time.monotonic() > deadline:
                     raise
@@ -179,6 +198,16 @@ class Life:
                 if time.monotonic() > deadline:
                     raise
             await asyncio.sleep(0.02)
+
+    async def results_of_updates(self) -> dict[str, int]:
+        """By their ids, as the histories of the whole chain of runs have them."""
+        results = {}
+        async for history in backwards(self.client, self.id):
+            for event in history.events:
+                done = event.workflow_execution_update_completed_event_attributes
+                if done.outcome.HasField("success"):
+                    results[done.meta.update_id] = json.loads(done.outcome.success.payloads[0].data)
+        return results
 
     async def refused_update(self, handle: WorkflowHandle) -> None:
         try:
@@ -386,18 +415,22 @@ async def run(address: str, first: int, seeds: int, features: set[str], rough: b
     print(f"random workflows: {seeds} programs, {runs} runs, {kinds.total()} events, {ran:.0f} s, replayed in {took - ran:.0f} s: ok")
 
 
-async def tell(client: Client, workflow_id: str) -> None:
-    """Prints the ends of the last histories of a chain of runs, the newest first."""
+async def backwards(client: Client, workflow_id: str) -> AsyncIterator[WorkflowHistory]:
+    """The histories of a chain of runs, the newest first."""
     run_id: str | None = None
-    for _ in range(TOLD_RUNS):
+    while run_id != "":
         history = await client.get_workflow_handle(workflow_id, run_id=run_id).fetch_history()
-        print(f"{workflow_id}, run {run_id or 'of now'}:", file=sys.stderr)
+        yield history
+        run_id = laws.attributes(history.events[0]).continued_execution_run_id
+
+
+async def tell(client: Client, workflow_id: str) -> None:
+    """Prints the ends of the last histories of a chain of runs."""
+    for history in [history async for history in backwards(client, workflow_id)][:TOLD_RUNS]:
+        print(f"{workflow_id}, run {history.run_id}:", file=sys.stderr)
         for event in history.events[-TOLD_EVENTS:]:
             told = text_format.MessageToString(laws.attributes(event), as_one_line=True)[:TOLD_CHARS]
             print(f"  {event.event_time.ToJsonString()} {event.event_id} {laws.kind(event)} {told}", file=sys.stderr)
-        run_id = laws.attributes(history.events[0]).continued_execution_run_id
-        if not run_id:
-            return
 
 
 async def replay(lives: list[Life], failures: dict[int, BaseException]) -> None:

@@ -13,18 +13,39 @@ import logging
 import sys
 import time
 import traceback
+from datetime import timedelta
+from typing import Any
 
 import ending
 import scenarios
 from harness import REGISTRY, Env
-from temporalio.client import Client
+from temporalio.client import Client, Interceptor, OutboundInterceptor, QueryWorkflowInput
 from temporalio.runtime import LoggingConfig, Runtime, TelemetryConfig
-from temporalio.service import RetryConfig
+from temporalio.service import RetryConfig, RPCError, RPCStatusCode
 
 CLIENTS = 3
 AT_ONCE = 16
 TOLD_MAX_CHARS = 3000
 PATIENCE_SECONDS = {True: 90.0, False: 150.0}
+QUERY_TIMEOUT = timedelta(seconds=15)
+
+
+class Insisting(Interceptor):
+    """Nobody else repeats a query whose task was lost on its way to the worker."""
+
+    def intercept_client(self, next: OutboundInterceptor) -> OutboundInterceptor:
+        return InsistingCalls(next)
+
+
+class InsistingCalls(OutboundInterceptor):
+    async def query_workflow(self, input: QueryWorkflowInput) -> Any:
+        input.rpc_timeout = QUERY_TIMEOUT
+        while True:
+            try:
+                return await super().query_workflow(input)
+            except RPCError as error:
+                if error.status not in (RPCStatusCode.CANCELLED, RPCStatusCode.DEADLINE_EXCEEDED):
+                    raise
 
 
 async def run_one(name: str, clients: list[Client], index: int, calm: bool) -> tuple[int, float]:
@@ -87,9 +108,8 @@ async def main() -> int:
     runtime = Runtime(telemetry=TelemetryConfig(logging=quiet))
     # The SDK gives up after 10 s, which a busy machine may need to elect a leader. It is to repeat for longer.
     retries = RetryConfig(max_elapsed_time_millis=60_000, max_retries=100) if args.rough else None
-    clients = [
-        await Client.connect(args.address, runtime=runtime, retry_config=retries) for _ in range(CLIENTS)
-    ]
+    options = {"runtime": runtime, "retry_config": retries, "interceptors": [Insisting()] if args.rough else []}
+    clients = [await Client.connect(args.address, **options) for _ in range(CLIENTS)]
     begun = time.monotonic()
     passes, replayed, failed = 0, 0, []
     while not failed and (passes == 0 or time.monotonic() - begun < args.seconds):

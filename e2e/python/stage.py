@@ -3,12 +3,15 @@
     python3 e2e/python/stage.py BINARY one -- COMMAND {address}
     python3 e2e/python/stage.py BINARY three -- COMMAND {address}
     python3 e2e/python/stage.py BINARY killing -- COMMAND {address} --rough
+    python3 e2e/python/stage.py BINARY lossy --proxy PROGRAM -- COMMAND {address} --rough
 
 `one` is a node on its own, `three` a cluster, `killing` a cluster of which a leader is killed (SIGKILL) every 20 seconds
 and started again before the next is. With several nodes `{address}` is a small TCP balancer in front of them, as any
 production set-up has: it hands each new connection to the next node that accepts it. It retries nothing: a connection
 whose node dies is cut, and what happens then is up to the SDK. Of several commands, each after `--`, one more than there
 are processors run side by side. With all of them at once, none would be done earlier, and workers be too late for timeouts.
+
+`lossy` is one node behind the program of `e2e/go/lossy`, which loses the first answer to every call.
 """
 
 import argparse
@@ -73,14 +76,22 @@ def main() -> int:
     cut = sys.argv.index("--")
     parser = argparse.ArgumentParser(usage=__doc__)
     parser.add_argument("binary")
-    parser.add_argument("mode", choices=["one", "three", "killing"])
+    parser.add_argument("mode", choices=["one", "three", "killing", "lossy"])
     parser.add_argument("--every-seconds", type=float, default=20)
+    parser.add_argument("--proxy", help="of `lossy`: the program")
+    parser.add_argument("--tasks", default="0", help="for that: the share of tasks that are lost on their way to workers")
+    parser.add_argument("--silence", default="0s", help="for that: how long it may take until a caller hears of a loss")
     args = parser.parse_args(sys.argv[1:cut])
     groups = itertools.groupby(sys.argv[cut:], lambda word: word == "--")
     commands = [list(group) for is_mark, group in groups if not is_mark]
     if args.mode == "one":
         with DevServer(args.binary) as server:
             return perform(commands, server.address)
+    if args.mode == "lossy":
+        with DevServer(args.binary) as server:
+            command = [args.proxy, server.address, "--tasks", args.tasks, "--silence", args.silence]
+            with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as proxy:
+                return perform(commands, proxy.stdout.readline().strip())
     with Cluster(args.binary) as cluster:
         balancer = Balancer(cluster.addresses)
         if args.mode == "three":

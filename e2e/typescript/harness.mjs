@@ -4,6 +4,8 @@ import { NativeConnection, Worker } from '@temporalio/worker';
 import * as laws from './laws.mjs';
 
 export const REGISTRY = new Map();
+const QUERY_ATTEMPTS = 4;
+const DEADLINE_EXCEEDED = 4;
 
 export function scenario(name, run) {
   REGISTRY.set(name, run);
@@ -28,9 +30,20 @@ export class Env {
 
   async start(workflow, args = [], options = {}) {
     const workflowId = options.workflowId ?? this.id();
-    const handle = await this.client.workflow.start(workflow, { taskQueue: this.queue, args, ...options, workflowId });
+    const isNew = !options.workflowId;
+    const handle = await this.client.workflow.start(workflow, { taskQueue: this.queue, args, ...options, workflowId }).catch((error) => {
+      // Only the first run of a chain knows a start again whose answer was lost.
+      if (this.calm || !isNew || error.name !== 'WorkflowExecutionAlreadyStartedError') throw error;
+      return this.chain(workflowId);
+    });
     this.watch(workflowId);
     return handle;
+  }
+
+  /** A handle like the one that the start of the latest chain of runs gave. */
+  async chain(workflowId) {
+    const { firstExecutionRunId } = (await this.history(workflowId)).events[0].workflowExecutionStartedEventAttributes;
+    return Object.assign(this.client.workflow.getHandle(workflowId, undefined, { firstExecutionRunId }), { firstExecutionRunId });
   }
 
   async run(workflow, args = [], options = {}) {
@@ -62,18 +75,32 @@ export class Env {
     throw new Error('it should have failed');
   }
 
-  /** The SDK gives up a query after 10 s, which a busy machine may need to elect a leader. It is to wait for longer. */
+  /** Nobody repeats a query whose task was lost on its way to the worker. */
   async query(handle, name, ...args) {
-    return await this.client.withDeadline(Date.now() + 60_000, () => handle.query(name, ...args));
+    const seconds = this.calm ? 60 : 15;
+    for (let attempt = 1; ; attempt++) {
+      try {
+        return await this.client.withDeadline(Date.now() + seconds * 1000, () => handle.query(name, ...args));
+      } catch (error) {
+        if (this.calm || attempt === QUERY_ATTEMPTS || error.cause?.code !== DEADLINE_EXCEEDED) throw error;
+      }
+    }
   }
 
-  /** What is repeated after an answer that was lost with its node finds the workflow closed. */
-  async terminate(handle, reason) {
+  /**
+   * A call that ends something. Where answers are lost its repetition finds that gone; what the scenario asserts next
+   * shows that the first one worked.
+   */
+  async ending(call) {
     try {
-      await handle.terminate(reason);
+      await call;
     } catch (error) {
-      if (this.calm || error.name !== 'WorkflowNotFoundError') throw error;
+      if (this.calm || !['WorkflowNotFoundError', 'ActivityNotFoundError'].includes(error.name)) throw error;
     }
+  }
+
+  async terminate(handle, reason) {
+    await this.ending(handle.terminate(reason));
   }
 
   /** A worker of its own: to be restarted, or with other options. */

@@ -34,6 +34,8 @@ pub(crate) enum Mode {
     Three,
     /// Three nodes, of which a leader is killed every 20 s and started again.
     Killing,
+    /// One node, behind a proxy that loses the first answer to every call.
+    Lossy,
 }
 
 pub(crate) fn e2e(names: &[String], mode: Option<Mode>, binary: Option<PathBuf>) -> Result<()> {
@@ -84,7 +86,7 @@ pub(crate) fn e2e(names: &[String], mode: Option<Mode>, binary: Option<PathBuf>)
     ops::run(names, &binary)?;
     official::run(names, &binary)?;
     if !scenarios.is_empty() {
-        for mode in [Mode::One, Mode::Three, Mode::Killing] {
+        for mode in [Mode::One, Mode::Three, Mode::Lossy, Mode::Killing] {
             run_scenarios(&binary, mode, &scenarios)?;
         }
     }
@@ -105,19 +107,21 @@ fn prepare(language: &str) -> Result<Vec<OsString>> {
 
 /// Runs the scenarios of several languages side by side, against the same servers.
 fn run_scenarios(binary: &Path, mode: Mode, commands: &[Vec<OsString>]) -> Result<()> {
-    let (mode_name, rough) = match mode {
-        Mode::One => ("one", false),
-        Mode::Three => ("three", false),
-        Mode::Killing => ("killing", true),
+    let seconds = KILLING_SECONDS.to_string();
+    let (mode_name, options): (_, &[&str]) = match mode {
+        Mode::One => ("one", &[]),
+        Mode::Three => ("three", &[]),
+        Mode::Killing => ("killing", &["--rough", "--seconds", &seconds]),
+        Mode::Lossy => ("lossy", &["--rough"]),
     };
     shell::say(&format!("\n-- e2e scenarios, {mode_name}"));
     let mut stage = Command::new(python_environment()?);
     stage.arg(shell::root().join("e2e/python/stage.py")).arg(binary).arg(mode_name);
+    if mode == Mode::Lossy {
+        stage.arg("--proxy").arg(go_build("./lossy")?);
+    }
     for command in commands {
-        stage.arg("--").args(command).arg("{address}");
-        if rough {
-            stage.args(["--rough", "--seconds", &KILLING_SECONDS.to_string()]);
-        }
+        stage.arg("--").args(command).arg("{address}").args(options);
     }
     shell::run_suite(stage.current_dir(shell::root()), SUITE_MAX)
 }

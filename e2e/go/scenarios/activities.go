@@ -56,7 +56,7 @@ var _ = scenario("activities in a row", func(e *env) {
 	equal(scheduled.ActivityType.Name, "price")
 	equal(scheduled.StartToCloseTimeout.AsDuration(), 5*time.Second)
 	equal(scheduled.RetryPolicy.BackoffCoefficient, 2.0)
-	equal(scheduled.WorkflowTaskCompletedEventId, int64(4))
+	equal(scheduled.WorkflowTaskCompletedEventId, events.all(enumspb.EVENT_TYPE_WORKFLOW_TASK_COMPLETED)[0].EventId)
 })
 
 func flaky(ctx context.Context, failures int32) (int32, error) {
@@ -349,13 +349,13 @@ var _ = scenario("activities completed from outside", func(e *env) {
 	}
 	token := started("first")
 	must(e.client.RecordActivityHeartbeat(e.ctx, token, "halfway"))
-	must(e.client.CompleteActivity(e.ctx, token, "by token", nil))
+	e.ended(e.client.CompleteActivity(e.ctx, token, "by token", nil))
 	started("second")
 	must(e.client.RecordActivityHeartbeatByID(e.ctx, "default", run.GetID(), "", "second", "nearly"))
-	must(e.client.CompleteActivityByID(e.ctx, "default", run.GetID(), "", "second", "by id", nil))
+	e.ended(e.client.CompleteActivityByID(e.ctx, "default", run.GetID(), "", "second", "by id", nil))
 	started("third")
 	no := temporal.NewNonRetryableApplicationError("from outside", "Outside", nil)
-	must(e.client.CompleteActivityByID(e.ctx, "default", run.GetID(), "", "third", nil, no))
+	e.ended(e.client.CompleteActivityByID(e.ctx, "default", run.GetID(), "", "third", nil, no))
 	equal(result[string](e, run), "by token, by id, from outside")
 })
 

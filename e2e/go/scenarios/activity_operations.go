@@ -67,29 +67,31 @@ var _ = scenario("activity is paused and unpaused", func(e *env) {
 	defer w.stop()
 	e.untilPending(w, func(one *workflowpb.PendingActivityInfo) bool { return one.Attempt >= 2 })
 	service := e.client.WorkflowService()
-	e.repeated(func() error {
+	must(repeated(func() error {
 		_, err := service.PauseActivity(e.ctx, &workflowservice.PauseActivityRequest{
 			Namespace: "default", Execution: w.execution(), Identity: "operator", Reason: "to look at it",
 			Activity: &workflowservice.PauseActivityRequest_Id{Id: "patient"}, RequestId: "pause",
 		})
 		return err
-	})
+	}))
 	e.untilPending(w, func(one *workflowpb.PendingActivityInfo) bool {
-		return one.Paused && one.State == enumspb.PENDING_ACTIVITY_STATE_PAUSED
+		// An attempt that was lost never ends: what is paused does not time out.
+		isLost := !e.calm && one.State == enumspb.PENDING_ACTIVITY_STATE_PAUSE_REQUESTED
+		return one.Paused && (one.State == enumspb.PENDING_ACTIVITY_STATE_PAUSED || isLost)
 	})
 	manual := pendingActivities(e, w.run)[0].PauseInfo.GetManual()
 	equal(manual.Identity+": "+manual.Reason, "operator: to look at it")
 	before := w.attempts.Load()
 	time.Sleep(500 * time.Millisecond)
 	check(w.attempts.Load() == before || !e.calm, "it goes on though it is paused")
-	w.healed.Store(true)
-	e.repeated(func() error {
+	must(repeated(func() error {
 		_, err := service.UnpauseActivity(e.ctx, &workflowservice.UnpauseActivityRequest{
 			Namespace: "default", Execution: w.execution(), Identity: "operator",
 			Activity: &workflowservice.UnpauseActivityRequest_Id{Id: "patient"},
 		})
 		return err
-	})
+	}))
+	w.healed.Store(true)
 	check(result[int32](e, w.run) >= 2, "too few attempts")
 })
 
@@ -99,13 +101,13 @@ var _ = scenario("activity is reset", func(e *env) {
 	defer w.stop()
 	e.untilPending(w, func(one *workflowpb.PendingActivityInfo) bool { return one.Attempt == 2 })
 	w.healed.Store(true)
-	e.repeated(func() error {
+	e.ended(repeated(func() error {
 		_, err := e.client.WorkflowService().ResetActivity(e.ctx, &workflowservice.ResetActivityRequest{
 			Namespace: "default", Execution: w.execution(), Identity: "operator",
 			Activity: &workflowservice.ResetActivityRequest_Id{Id: "patient"},
 		})
 		return err
-	})
+	}))
 	attempt := result[int32](e, w.run)
 	if e.calm {
 		equal(attempt, int32(1))
@@ -116,9 +118,8 @@ var _ = scenario("activity gets other options", func(e *env) {
 	w := e.ward(time.Hour)
 	defer w.stop()
 	e.untilPending(w, func(one *workflowpb.PendingActivityInfo) bool { return one.Attempt == 2 })
-	w.healed.Store(true)
 	var response *workflowservice.UpdateActivityOptionsResponse
-	e.repeated(func() (err error) {
+	must(repeated(func() (err error) {
 		response, err = e.client.WorkflowService().UpdateActivityOptions(e.ctx, &workflowservice.UpdateActivityOptionsRequest{
 			Namespace: "default", Execution: w.execution(), Identity: "operator",
 			Activity: &workflowservice.UpdateActivityOptionsRequest_Id{Id: "patient"},
@@ -129,7 +130,8 @@ var _ = scenario("activity gets other options", func(e *env) {
 			UpdateMask: &fieldmaskpb.FieldMask{Paths: []string{"retry_policy.initial_interval", "start_to_close_timeout"}},
 		})
 		return err
-	})
+	}))
 	equal(response.ActivityOptions.StartToCloseTimeout.AsDuration(), 9*time.Second)
+	w.healed.Store(true)
 	check(result[int32](e, w.run) >= 2, "too few attempts")
 })

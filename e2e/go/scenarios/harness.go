@@ -16,6 +16,7 @@ import (
 	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/activity"
 	"go.temporal.io/sdk/client"
+	"go.temporal.io/sdk/converter"
 	"go.temporal.io/sdk/temporal"
 	"go.temporal.io/sdk/worker"
 	"go.temporal.io/sdk/workflow"
@@ -162,14 +163,25 @@ func (e *env) signal(run client.WorkflowRun, name string, arg any) {
 	must(e.client.SignalWorkflow(e.ctx, run.GetID(), "", name, arg))
 }
 
-// The SDK gives a query ten seconds, as long as a workflow task that a dying node took with it is away. It is not
-// repeated by the SDK when they are over.
-func query[T any](e *env, run client.WorkflowRun, name string, args ...any) T {
-	value, err := e.client.QueryWorkflow(e.ctx, run.GetID(), run.GetRunID(), name, args...)
-	var late *serviceerror.DeadlineExceeded
-	if !e.calm && errors.As(err, &late) {
-		value, err = e.client.QueryWorkflow(e.ctx, run.GetID(), run.GetRunID(), name, args...)
+// Nobody repeats a query whose task was lost on its way to the worker: the SDK waits for ten seconds, and gives up.
+func asked[T any](e *env, call func() (T, error)) (T, error) {
+	for {
+		answer, err := call()
+		var late *serviceerror.DeadlineExceeded
+		if e.calm || !errors.As(err, &late) || e.ctx.Err() != nil {
+			return answer, err
+		}
 	}
+}
+
+func (e *env) ask(run client.WorkflowRun, name string, args ...any) (converter.EncodedValue, error) {
+	return asked(e, func() (converter.EncodedValue, error) {
+		return e.client.QueryWorkflow(e.ctx, run.GetID(), run.GetRunID(), name, args...)
+	})
+}
+
+func query[T any](e *env, run client.WorkflowRun, name string, args ...any) T {
+	value, err := e.ask(run, name, args...)
 	must(err)
 	var answer T
 	must(value.Get(&answer))
@@ -189,14 +201,17 @@ func (e *env) failure(run client.WorkflowRun) error {
 	return err
 }
 
-// While nodes are killed the SDK's own repetition may find that the first call, unanswered, has worked.
-func (e *env) terminate(run client.WorkflowRun, reason string, details ...any) {
-	err := e.client.TerminateWorkflow(e.ctx, run.GetID(), "", reason, details...)
+// For the outcome of a call that ends something. Where answers are lost its repetition finds that gone; what the
+// scenario asserts next shows that the first one worked.
+func (e *env) ended(err error) {
 	var missing *serviceerror.NotFound
-	if !e.calm && errors.As(err, &missing) {
-		return
+	if e.calm || !errors.As(err, &missing) {
+		must(err)
 	}
-	must(err)
+}
+
+func (e *env) terminate(run client.WorkflowRun, reason string, details ...any) {
+	e.ended(e.client.TerminateWorkflow(e.ctx, run.GetID(), "", reason, details...))
 }
 
 func (e *env) describe(run client.WorkflowRun) *workflowservice.DescribeWorkflowExecutionResponse {
@@ -206,13 +221,13 @@ func (e *env) describe(run client.WorkflowRun) *workflowservice.DescribeWorkflow
 }
 
 // The SDK repeats the calls of its client. What goes by the bare service it leaves to the caller to repeat.
-func (e *env) repeated(call func() error) {
+func repeated(call func() error) error {
 	var unavailable *serviceerror.Unavailable
 	err := call()
 	for deadline := time.Now().Add(time.Minute); errors.As(err, &unavailable) && time.Now().Before(deadline); err = call() {
 		time.Sleep(100 * time.Millisecond)
 	}
-	must(err)
+	return err
 }
 
 type history []*historypb.HistoryEvent
@@ -240,6 +255,18 @@ func (e *env) until(run client.WorkflowRun, kind enumspb.EventType, count int) h
 		return len(events.all(kind)) >= count
 	})
 	return events
+}
+
+// How a workflow task fails again and again. Only its first attempt leaves events: nil when that was lost.
+func (e *env) taskFailure(run client.WorkflowRun) (failed *historypb.WorkflowTaskFailedEventAttributes) {
+	eventually("a workflow task has failed", func() bool {
+		attempt := e.describe(run).GetPendingWorkflowTask().GetAttempt()
+		if found := e.history(run).all(enumspb.EVENT_TYPE_WORKFLOW_TASK_FAILED); len(found) > 0 {
+			failed = found[0].GetWorkflowTaskFailedEventAttributes()
+		}
+		return failed != nil || attempt > 2 && !e.calm
+	})
+	return failed
 }
 
 func (h history) all(kind enumspb.EventType) history {

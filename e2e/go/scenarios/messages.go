@@ -189,7 +189,7 @@ var _ = scenario("queries that fail", func(e *env) {
 	defer w.Stop()
 	run := e.start("mailbox")
 	for name, want := range map[string]string{"failing": "this query fails on purpose", "unheard of": "unknown queryType unheard of"} {
-		_, err := e.client.QueryWorkflow(e.ctx, run.GetID(), "", name)
+		_, err := e.ask(run, name)
 		check(strings.Contains(as[*serviceerror.QueryFailed](err).Error(), want), "wrong failure: %v", err)
 	}
 	_, err := e.client.QueryWorkflow(e.ctx, e.id("never-was"), "", "count")
@@ -208,8 +208,10 @@ var _ = scenario("queries rejected by status", func(e *env) {
 	equal(query[int](e, killed, "count"), 0)
 	e.terminate(killed, "")
 	rejected := func(run client.WorkflowRun, condition enumspb.QueryRejectCondition) *querypb.QueryRejected {
-		response, err := e.client.QueryWorkflowWithOptions(e.ctx, &client.QueryWorkflowWithOptionsRequest{
-			WorkflowID: run.GetID(), QueryType: "count", QueryRejectCondition: condition,
+		response, err := asked(e, func() (*client.QueryWorkflowWithOptionsResponse, error) {
+			return e.client.QueryWorkflowWithOptions(e.ctx, &client.QueryWorkflowWithOptionsRequest{
+				WorkflowID: run.GetID(), QueryType: "count", QueryRejectCondition: condition,
+			})
 		})
 		must(err)
 		return response.QueryRejected

@@ -109,12 +109,12 @@ var _ = scenario("deleted workflow is gone", func(e *env) {
 	defer surveying(e)()
 	run := e.start("survey")
 	e.until(run, enumspb.EVENT_TYPE_ACTIVITY_TASK_COMPLETED, 1)
-	e.repeated(func() error {
+	e.ended(repeated(func() error {
 		_, err := e.client.WorkflowService().DeleteWorkflowExecution(e.ctx, &workflowservice.DeleteWorkflowExecutionRequest{
 			Namespace: "default", WorkflowExecution: &commonpb.WorkflowExecution{WorkflowId: run.GetID()},
 		})
 		return err
-	})
+	}))
 	eventually("it is gone", func() bool {
 		_, err := e.client.DescribeWorkflowExecution(e.ctx, run.GetID(), "")
 		var missing *serviceerror.NotFound

@@ -63,12 +63,12 @@ var _ = scenario("sticky queue given up in the middle", func(e *env) {
 		eventually("the step is done", func() bool { return query[int](e, run, "where") == step+1 })
 		// The last step has closed it.
 		if step < 2 {
-			e.repeated(func() error {
+			must(repeated(func() error {
 				_, err := e.client.WorkflowService().ResetStickyTaskQueue(e.ctx, &workflowservice.ResetStickyTaskQueueRequest{
 					Namespace: "default", Execution: &commonpb.WorkflowExecution{WorkflowId: run.GetID(), RunId: run.GetRunID()},
 				})
 				return err
-			})
+			}))
 		}
 	}
 	equal(result[int](e, run), 3)
@@ -111,10 +111,10 @@ var _ = scenario("workflow task fails until the code is repaired", func(e *env) 
 	w := e.work(named{"repairable": repairable}, named{"add": add})
 	defer w.Stop()
 	run := e.startWith(startOptions{WorkflowTaskTimeout: 5 * time.Second}, "repairable")
-	events := e.until(run, enumspb.EVENT_TYPE_WORKFLOW_TASK_FAILED, 1)
-	failed := events.all(enumspb.EVENT_TYPE_WORKFLOW_TASK_FAILED)[0].GetWorkflowTaskFailedEventAttributes()
-	equal(failed.Cause, enumspb.WORKFLOW_TASK_FAILED_CAUSE_WORKFLOW_WORKER_UNHANDLED_FAILURE)
-	check(strings.Contains(failed.Failure.Message, "a bug"), "wrong failure: %v", failed.Failure.Message)
+	if failed := e.taskFailure(run); failed != nil {
+		equal(failed.Cause, enumspb.WORKFLOW_TASK_FAILED_CAUSE_WORKFLOW_WORKER_UNHANDLED_FAILURE)
+		check(strings.Contains(failed.Failure.Message, "a bug"), "wrong failure: %v", failed.Failure.Message)
+	}
 	broken.Store(false)
 	equal(result[int](e, run), 3)
 })
@@ -153,8 +153,9 @@ var _ = scenario("changed code is found out", func(e *env) {
 	check(err != nil && strings.Contains(err.Error(), "TMPRL1100"), "the replay did not notice: %v", err)
 	second := e.work(named{"shifting": after}, named{"add": add})
 	e.signal(run, "proceed", nil)
-	failed := e.until(run, enumspb.EVENT_TYPE_WORKFLOW_TASK_FAILED, 1).all(enumspb.EVENT_TYPE_WORKFLOW_TASK_FAILED)[0]
-	equal(failed.GetWorkflowTaskFailedEventAttributes().Cause, enumspb.WORKFLOW_TASK_FAILED_CAUSE_NON_DETERMINISTIC_ERROR)
+	if failed := e.taskFailure(run); failed != nil {
+		equal(failed.Cause, enumspb.WORKFLOW_TASK_FAILED_CAUSE_NON_DETERMINISTIC_ERROR)
+	}
 	second.Stop()
 	third := e.work(named{"shifting": before}, named{"add": add})
 	defer third.Stop()

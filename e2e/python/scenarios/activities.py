@@ -54,7 +54,7 @@ async def activities_in_a_row(env: Env) -> None:
     assert [event.activity_type.name for event in scheduled] == ["price", "pack"]
     assert scheduled[0].start_to_close_timeout.ToTimedelta() == timedelta(seconds=5)
     assert scheduled[0].retry_policy.backoff_coefficient == 2.0
-    assert scheduled[0].workflow_task_completed_event_id == 4
+    assert scheduled[0].workflow_task_completed_event_id == kinds(history).index("WorkflowTaskCompleted") + 1
 
 
 @activity.defn
@@ -412,7 +412,7 @@ async def activities_completed_from_outside(env: Env) -> None:
             if token:
                 outside = env.client.get_async_activity_handle(task_token=token)
                 await outside.heartbeat("halfway")
-                await outside.complete("by token")
+                await env.ending(outside.complete("by token"))
             return token is not None
 
         async def started(activity_id: str) -> bool:
@@ -425,10 +425,10 @@ async def activities_completed_from_outside(env: Env) -> None:
         await eventually(lambda: started("second"))
         second = env.client.get_async_activity_handle(workflow_id=handle.id, run_id=None, activity_id="second")
         await second.heartbeat("nearly")
-        await second.complete("by id")
+        await env.ending(second.complete("by id"))
         await eventually(lambda: started("third"))
         third = env.client.get_async_activity_handle(workflow_id=handle.id, run_id=None, activity_id="third")
-        await third.fail(ApplicationError("from outside", type="Outside", non_retryable=True))
+        await env.ending(third.fail(ApplicationError("from outside", type="Outside", non_retryable=True)))
         result = await handle.result()
         assert result == ["by token", "by id", "Outside: from outside"], result
 

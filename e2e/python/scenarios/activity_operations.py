@@ -75,14 +75,15 @@ async def activity_is_paused_and_unpaused(env: Env) -> None:
         handle = await env.start(Ward.run, 100)
         await until_pending(handle, lambda one: one.attempt >= 2)
         await service.pause_activity(PauseActivityRequest(**target(handle), reason="to look at it"), retry=True)
-        paused = await until_pending(handle, lambda one: one.paused and one.state == 4)
+        # An attempt that was lost never ends, so that the pause stays requested: what is paused does not time out.
+        paused = await until_pending(handle, lambda one: one.paused and (one.state == 4 or not env.calm))
         assert paused.pause_info.manual.identity == "operator"
         assert paused.pause_info.manual.reason == "to look at it"
         before = ATTEMPTS[handle.id]
         await asyncio.sleep(0.5)
         assert ATTEMPTS[handle.id] <= before + (0 if env.calm else 1)
-        HEALED.add(handle.id)
         await service.unpause_activity(UnpauseActivityRequest(**target(handle)), retry=True)
+        HEALED.add(handle.id)
         assert await handle.result() >= 2
 
 
@@ -94,7 +95,7 @@ async def activity_is_reset(env: Env) -> None:
         handle = await env.start(Ward.run, 3_600_000)
         await until_pending(handle, lambda one: one.attempt == 2)
         HEALED.add(handle.id)
-        await service.reset_activity(ResetActivityRequest(**target(handle)), retry=True)
+        await env.ending(service.reset_activity(ResetActivityRequest(**target(handle)), retry=True))
         attempt = await handle.result()
     assert one_of(await env.history(handle), "ActivityTaskStarted").attempt == attempt
     if env.calm:
@@ -107,7 +108,6 @@ async def activity_gets_other_options(env: Env) -> None:
     async with env.worker([Ward], [ailing]):
         handle = await env.start(Ward.run, 3_600_000)
         await until_pending(handle, lambda one: one.attempt == 2)
-        HEALED.add(handle.id)
         options = ActivityOptions()
         options.retry_policy.initial_interval.FromTimedelta(timedelta(milliseconds=100))
         options.start_to_close_timeout.FromTimedelta(timedelta(seconds=9))
@@ -117,4 +117,5 @@ async def activity_gets_other_options(env: Env) -> None:
         )
         assert answer.activity_options.start_to_close_timeout.ToTimedelta() == timedelta(seconds=9)
         assert answer.activity_options.retry_policy.initial_interval.ToTimedelta() == timedelta(milliseconds=100)
+        HEALED.add(handle.id)
         assert await handle.result() >= 2

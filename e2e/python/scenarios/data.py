@@ -142,8 +142,8 @@ class Undecodable:
 async def undecodable_input_fails_the_task_not_the_workflow(env: Env) -> None:
     async with env.worker([Undecodable]):
         handle = await env.start("Undecodable", {"not": "a number"}, task_timeout=timedelta(seconds=5))
-        history = await env.until(handle, "WorkflowTaskFailed")
-        assert "Failed decoding arguments" in all_of(history, "WorkflowTaskFailed")[0].failure.message
+        if failed := await env.task_failure(handle):
+            assert "Failed decoding arguments" in failed.failure.message
         await env.terminate(handle)
     env.handles.clear()
 

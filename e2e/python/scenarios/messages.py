@@ -36,6 +36,7 @@ class Mailbox:
     @workflow.signal
     async def slow_letter(self, text: str) -> None:
         await workflow.sleep(0.2)
+        await workflow.wait_condition(lambda: bool(self.letters))
         self.letters.append(text)
 
     @workflow.signal(name="renamed")

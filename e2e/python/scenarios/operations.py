@@ -124,12 +124,8 @@ async def deleted_workflow_is_gone(env: Env) -> None:
     async with env.worker([Survey], [measure]):
         handle = await env.start(Survey.run)
         await env.until(handle, "ActivityTaskCompleted")
-        await env.client.workflow_service.delete_workflow_execution(
-            DeleteWorkflowExecutionRequest(
-                namespace="default", workflow_execution=WorkflowExecution(workflow_id=handle.id)
-            ),
-            retry=True,
-        )
+        request = DeleteWorkflowExecutionRequest(namespace="default", workflow_execution=WorkflowExecution(workflow_id=handle.id))
+        await env.ending(env.client.workflow_service.delete_workflow_execution(request, retry=True))
 
         async def gone() -> bool:
             try:

@@ -112,7 +112,7 @@ async def schedule_lives(env: Env) -> None:
         described_raw = await service.describe_schedule(DescribeScheduleRequest(**named), retry=True)
         assert list(described_raw.memo.fields) == ["new"]
         assert described_raw.search_attributes.indexed_fields["BuildIds"].data == b'["b"]'
-        await handle.delete()
+        await env.ending(handle.delete())
         try:
             await handle.describe()
             raise AssertionError("it is gone")

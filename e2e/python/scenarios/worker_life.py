@@ -108,9 +108,8 @@ async def workflow_task_fails_until_the_code_is_repaired(env: Env) -> None:
     BROKEN.add(env.id())
     async with env.worker([Repairable], [name_it]):
         handle = await env.start(Repairable.run, task_timeout=timedelta(seconds=5))
-        history = await env.until(handle, "WorkflowTaskFailed")
-        failed = all_of(history, "WorkflowTaskFailed")[0]
-        assert failed.cause == 14 and "a bug" in failed.failure.message
+        if failed := await env.task_failure(handle):
+            assert failed.cause == 14 and "a bug" in failed.failure.message
         BROKEN.remove(env.id())
         assert await handle.result() == "repaired"
     history = await env.history(handle)
@@ -173,8 +172,8 @@ async def changed_code_is_found_out(env: Env) -> None:
     env.workflows.clear()
     async with env.worker([ShiftingNew], [add]):
         await handle.signal("proceed")
-        history = await env.until(handle, "WorkflowTaskFailed")
-        assert all_of(history, "WorkflowTaskFailed")[-1].cause == 24
+        if failed := await env.task_failure(handle):
+            assert failed.cause == 24
     env.workflows.clear()
     async with env.worker([ShiftingOld], [add]):
         assert await handle.result() == "old"

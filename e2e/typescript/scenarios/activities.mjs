@@ -24,7 +24,8 @@ scenario('activity-retries', async (env) => {
 });
 
 scenario('activity-next-retry-delay', async (env) => {
-  assert((await env.run('nextDelay')) >= 2);
+  // An attempt that is lost names no delay.
+  assert((await env.run('nextDelay', [env.calm ? '10m' : '5s'])) >= 2);
 });
 
 scenario('activity-timeouts', async (env) => {
@@ -61,14 +62,14 @@ scenario('activity-completed-elsewhere', async (env) => {
   for (const name of names) await env.until(() => tokens.get(`${handle.workflowId} ${name}`), `the start of ${name}`);
   const token = (name) => tokens.get(`${handle.workflowId} ${name}`);
   await completion.heartbeat(token('by-token').token, 'half');
-  await completion.complete(token('by-token').token, 'with a token');
+  await env.ending(completion.complete(token('by-token').token, 'with a token'));
   const { workflowId, activityId } = token('by-id');
-  await completion.complete({ workflowId, activityId }, 'with ids');
-  await completion.fail(token('failed').token, ApplicationFailure.create({ message: 'no', type: 'No' }));
+  await env.ending(completion.complete({ workflowId, activityId }, 'with ids'));
+  await env.ending(completion.fail(token('failed').token, ApplicationFailure.create({ message: 'no', type: 'No' })));
   // Nobody asked for its cancellation, so it cannot be reported.
   const refused = await env.failure(completion.reportCancellation(token('cancelled').token));
   assert.match(`${refused} ${refused.cause}`, /cancel/i);
-  await completion.complete(token('cancelled').token, 'after all');
+  await env.ending(completion.complete(token('cancelled').token, 'after all'));
   const [first, second, third, fourth] = await handle.result();
   assert.deepEqual([first, second, fourth], ['with a token', 'with ids', 'after all']);
   assert.deepEqual(third, ['ActivityFailure', 'ApplicationFailure']);

@@ -27,7 +27,7 @@ scenario('parent-close-policies', async (env) => {
   assert((await env.failure(handle('TERMINATE').result())).cause instanceof TerminatedFailure);
   assert((await env.failure(handle('REQUEST_CANCEL').result())).cause instanceof CancelledFailure);
   assert.equal((await handle('ABANDON').describe()).status.name, 'RUNNING');
-  await handle('ABANDON').terminate();
+  await env.terminate(handle('ABANDON'));
 });
 
 scenario('child-cancellation', async (env) => {

@@ -6,9 +6,10 @@ import { scenario } from '../harness.mjs';
 
 scenario('continue-as-new', async (env) => {
   const handle = await env.start('countdown', [3], { memo: { of: 'the first' } });
-  await handle.signal('add', 'once');
+  await env.ending(handle.signal('add', 'once'));
   const result = await handle.result();
-  assert.deepEqual(result.told, ['once']);
+  // Only the run that took a signal knows its repetition.
+  assert.deepEqual(env.calm ? result.told : [...new Set(result.told)], ['once']);
   assert.equal(result.continuedFrom, true);
   assert.deepEqual(result.memo, { of: 'the first' });
   // The first run by itself says that it went on.

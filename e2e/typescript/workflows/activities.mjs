@@ -42,8 +42,8 @@ export async function retries() {
   return { second, fatal, marked, exhausted };
 }
 
-export async function nextDelay() {
-  const slow = proxyActivities({ startToCloseTimeout: '30s', retry: { initialInterval: '10m' } });
+export async function nextDelay(initialInterval) {
+  const slow = proxyActivities({ startToCloseTimeout: '30s', retry: { initialInterval } });
   return await slow.failWithDelay(100);
 }
 

@@ -23,6 +23,7 @@ export async function countdown(from, told = []) {
   await sleep(20);
   await echo(`at ${from}`);
   if (from > 0) await continueAsNew(from - 1, told);
+  await condition(() => told.length > 0);
   return { told, continuedFrom: workflowInfo().continuedFromExecutionRunId !== undefined, memo: workflowInfo().memo ?? {} };
 }
 

@@ -28,7 +28,8 @@ final class Activities {
 
   @SuppressWarnings("unchecked")
   private static void retries(Env env) {
-    WorkflowStub stub = env.start("Retries");
+    // An attempt that is lost names no delay.
+    WorkflowStub stub = env.start("Retries", env.calm ? 600 : 5);
     Map<String, Object> found = stub.getResult(Map.class);
     Laws.require((int) found.get("third") >= 3 && (int) found.get("delayed") >= 2, "attempts are counted: " + found);
     String fatal = String.join(", ", (List<String>) found.get("fatal"));
@@ -87,13 +88,13 @@ final class Activities {
     WorkflowStub stub = env.start("Elsewhere", names);
     ActivityCompletionClient completion = env.client.newActivityCompletionClient();
     ActivityInfo byToken = waiting(env, stub, names.get(0));
-    completion.heartbeat(byToken.getTaskToken(), "half");
-    completion.complete(byToken.getTaskToken(), "with a token");
+    Env.repeat(env.calm, () -> completion.heartbeat(byToken.getTaskToken(), "half"));
+    env.ending(() -> completion.complete(byToken.getTaskToken(), "with a token"));
     ActivityInfo byId = waiting(env, stub, names.get(1));
     Optional<String> runId = Optional.of(byId.getRunId());
-    completion.complete(byId.getWorkflowId(), runId, byId.getActivityId(), "with ids");
+    env.ending(() -> completion.complete(byId.getWorkflowId(), runId, byId.getActivityId(), "with ids"));
     byte[] failed = waiting(env, stub, names.get(2)).getTaskToken();
-    completion.completeExceptionally(failed, ApplicationFailure.newNonRetryableFailure("no", "No"));
+    env.ending(() -> completion.completeExceptionally(failed, ApplicationFailure.newNonRetryableFailure("no", "No")));
     Laws.equal(List.of("with a token", "with ids", "ApplicationFailure No: no"), stub.getResult(List.class), "results");
     Env.failure(ActivityNotExistsException.class, () -> completion.complete(byToken.getTaskToken(), "again"));
   }

@@ -1,11 +1,11 @@
 // What every scenario is given: a client, a worker that runs all workflows, and checks of all histories at the end.
 package dev.perpetuo;
 
-import io.grpc.Status;
-import io.grpc.StatusRuntimeException;
 import io.temporal.api.history.v1.History;
 import io.temporal.api.history.v1.HistoryEvent;
+import io.temporal.client.ActivityNotExistsException;
 import io.temporal.client.WorkflowClient;
+import io.temporal.client.WorkflowExecutionAlreadyStarted;
 import io.temporal.client.WorkflowNotFoundException;
 import io.temporal.client.WorkflowOptions;
 import io.temporal.client.WorkflowStub;
@@ -24,7 +24,9 @@ import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.Callable;
+import java.util.function.Supplier;
 import java.util.function.UnaryOperator;
+import java.util.regex.Pattern;
 
 final class Env {
   record Run(String workflowId, String runId) {}
@@ -38,6 +40,7 @@ final class Env {
   final boolean calm;
 
   private static final int ATTEMPTS = 10;
+  private static final Pattern UNANSWERED = Pattern.compile("UNAVAILABLE|DEADLINE_EXCEEDED");
 
   private int ids;
   private final Set<Run> seen = new LinkedHashSet<>();
@@ -65,8 +68,19 @@ final class Env {
 
   WorkflowStub start(String type, Object... arguments) {
     WorkflowStub stub = stub(type, options -> options);
-    stub.start(arguments);
+    begin(stub, arguments);
     return stub;
+  }
+
+  /** With an id that is new. Only the first run of a chain knows a start again whose answer was lost. */
+  void begin(WorkflowStub stub, Object... arguments) {
+    try {
+      stub.start(arguments);
+    } catch (WorkflowExecutionAlreadyStarted failure) {
+      if (calm) {
+        throw failure;
+      }
+    }
   }
 
   /** Its latest chain of runs, or the one that ends with `runId`, is checked and replayed at the end. */
@@ -117,28 +131,59 @@ final class Env {
     return history(stub.getExecution().getWorkflowId(), "").getEvents();
   }
 
-  /** Reads a history, of the latest run when none is named. The SDK does not repeat this call by itself. */
+  /** Of the latest run when none is named. */
   private WorkflowExecutionHistory history(String workflowId, String runId) {
+    return repeated(calm, () -> runId.isEmpty() ? client.fetchHistory(workflowId) : client.fetchHistory(workflowId, runId));
+  }
+
+  /** For the calls that the SDK does not repeat by itself. */
+  static <T> T repeated(boolean calm, Supplier<T> call) {
     for (int attempt = 1; ; attempt++) {
       try {
-        return runId.isEmpty() ? client.fetchHistory(workflowId) : client.fetchHistory(workflowId, runId);
-      } catch (StatusRuntimeException failure) {
-        if (calm || attempt == ATTEMPTS || failure.getStatus().getCode() == Status.Code.NOT_FOUND) {
+        return call.get();
+      } catch (RuntimeException failure) {
+        if (calm || attempt == ATTEMPTS || !isUnanswered(failure)) {
           throw failure;
         }
       }
     }
   }
 
-  /** What is repeated after an answer that was lost with its node finds the workflow closed. */
-  void terminate(WorkflowStub stub, String reason) {
+  static void repeat(boolean calm, Runnable call) {
+    repeated(
+        calm,
+        () -> {
+          call.run();
+          return null;
+        });
+  }
+
+  /** By the text: the failure of a worker's call comes back as that of the query for which it was made. */
+  private static boolean isUnanswered(Throwable failure) {
+    return failure != null && (UNANSWERED.matcher(failure.toString()).find() || isUnanswered(failure.getCause()));
+  }
+
+  /** A worker that needs the history for a query asks for it once. */
+  <T> T query(WorkflowStub stub, String name, Class<T> kind, Object... arguments) {
+    return repeated(calm, () -> stub.query(name, kind, arguments));
+  }
+
+  /**
+   * A call that ends something. Where answers are lost its repetition finds that gone; what the scenario asserts next
+   * shows that the first one worked.
+   */
+  void ending(Runnable call) {
     try {
-      stub.terminate(reason, "a detail");
-    } catch (WorkflowNotFoundException failure) {
+      call.run();
+    } catch (WorkflowNotFoundException | ActivityNotExistsException failure) {
       if (calm) {
         throw failure;
       }
     }
+  }
+
+  void terminate(WorkflowStub stub, String reason) {
+    ending(() -> stub.terminate(reason, "a detail"));
   }
 
   long count(WorkflowStub stub, String kind) {
@@ -151,7 +196,7 @@ final class Env {
     // Of a client of its own: workers of one client share what they know of sticky queues.
     WorkerFactory factory = WorkerFactory.newInstance(WorkflowClient.newInstance(service), options);
     Workflows.register(factory.newWorker(taskQueue, WorkerOptions.newBuilder().build()));
-    factory.start();
+    repeat(calm, factory::start);
     return factory;
   }
 

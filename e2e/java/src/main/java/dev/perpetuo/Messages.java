@@ -61,17 +61,17 @@ final class Messages {
     WorkflowStub stub = env.start("Collector");
     for (int index = 0; index < 5; index++) {
       stub.signal("add", "" + index);
-      Laws.equal(index + 1, stub.query("list", List.class, 0).size(), "what was acknowledged is seen");
+      Laws.equal(index + 1, env.query(stub, "list", List.class, 0).size(), "what was acknowledged is seen");
     }
-    Laws.equal(List.of("3", "4"), stub.query("list", List.class, 3), "with an argument");
-    WorkflowQueryException broken = Env.failure(WorkflowQueryException.class, () -> stub.query("broken", String.class));
+    Laws.equal(List.of("3", "4"), env.query(stub, "list", List.class, 3), "with an argument");
+    WorkflowQueryException broken = Env.failure(WorkflowQueryException.class, () -> env.query(stub, "broken", String.class));
     Laws.require(broken.getCause().toString().contains("this query always fails"), "why: " + broken.getCause());
-    WorkflowQueryException unknown = Env.failure(WorkflowQueryException.class, () -> stub.query("unheardOf", String.class));
+    WorkflowQueryException unknown = Env.failure(WorkflowQueryException.class, () -> env.query(stub, "unheardOf", String.class));
     Laws.require(unknown.getCause().toString().contains("unheardOf"), "what: " + unknown.getCause());
-    Laws.require(stub.query("__stack_trace", String.class).contains("await"), "the stack");
+    Laws.require(env.query(stub, "__stack_trace", String.class).contains("await"), "the stack");
     stub.signal("release");
     stub.getResult(List.class);
-    Laws.equal(5, stub.query("list", List.class, 0).size(), "a closed workflow still answers");
+    Laws.equal(5, env.query(stub, "list", List.class, 0).size(), "a closed workflow still answers");
   }
 
   private static void rejected(Env env) {
@@ -82,7 +82,7 @@ final class Messages {
         WorkflowClientOptions.newBuilder().setQueryRejectCondition(QueryRejectCondition.QUERY_REJECT_CONDITION_NOT_OPEN).build();
     WorkflowStub again =
         WorkflowClient.newInstance(env.service, picky).newUntypedWorkflowStub(stub.getExecution().getWorkflowId());
-    var failure = Env.failure(WorkflowQueryConditionallyRejectedException.class, () -> again.query("list", List.class, 0));
+    var failure = Env.failure(WorkflowQueryConditionallyRejectedException.class, () -> env.query(again, "list", List.class, 0));
     Laws.equal("WORKFLOW_EXECUTION_STATUS_COMPLETED", failure.getWorkflowExecutionStatus().name(), "the status");
   }
 
@@ -92,13 +92,13 @@ final class Messages {
     WorkflowStub stub = env.stub("Collector", options -> options.setTaskQueue(queue));
     stub.start();
     stub.signal("add", "first worker");
-    Laws.equal(List.of("first worker"), stub.query("list", List.class, 0), "the first worker");
+    Laws.equal(List.of("first worker"), env.query(stub, "list", List.class, 0), "the first worker");
     first.shutdown();
     first.awaitTermination(20, TimeUnit.SECONDS);
     stub.signal("add", "no worker");
     WorkerFactory second = env.workers(queue, 600);
     // The sticky queue of the first is dead; the second one gets it all.
-    Laws.equal(List.of("first worker", "no worker"), stub.query("list", List.class, 0), "the second worker");
+    Laws.equal(List.of("first worker", "no worker"), env.query(stub, "list", List.class, 0), "the second worker");
     stub.signal("release");
     Laws.equal(List.of("first worker", "no worker"), stub.getResult(List.class), "the result");
     second.shutdown();
@@ -113,12 +113,12 @@ final class Messages {
     told.start();
     for (int index = 0; index < 5; index++) {
       told.signal("add", "" + index);
-      Laws.equal(index + 1, told.query("list", List.class, 0).size(), "a query after each signal");
+      Laws.equal(index + 1, env.query(told, "list", List.class, 0).size(), "a query after each signal");
     }
     told.signal("release");
     told.getResult(List.class);
     Laws.equal(10, slow.getResult(Integer.class), "several pages of history");
-    Laws.equal(10, slow.query("at", Integer.class), "and a query at their end");
+    Laws.equal(10, env.query(slow, "at", Integer.class), "and a query at their end");
     forgetful.shutdown();
   }
 }

@@ -30,7 +30,7 @@ final class Relations {
     Laws.equal("ActivityFailure NON_RETRYABLE_FAILURE", failed.get(2), "the cause of that");
     Laws.equal(List.of("ChildWorkflowFailure", "TimeoutFailure START_TO_CLOSE"), found.get("late"), "late");
     Laws.require(found.get("taken").toString().contains("AlreadyStarted"), "an id that is taken: " + found.get("taken"));
-    taken.terminate("done");
+    env.terminate(taken, "done");
   }
 
   private static void policies(Env env) {
@@ -40,7 +40,7 @@ final class Relations {
     Laws.require(failureOf(children.get(0)) instanceof TerminatedFailure, "terminated");
     Laws.require(failureOf(children.get(1)) instanceof CanceledFailure, "cancelled");
     Laws.equal("WORKFLOW_EXECUTION_STATUS_RUNNING", children.get(2).describe().getStatus().name(), "abandoned");
-    children.get(2).terminate("done");
+    env.terminate(children.get(2), "done");
   }
 
   private static void cancellation(Env env) {

@@ -45,7 +45,7 @@ final class Resets {
             .setWorkflowTaskFinishEventId(tasks(env, stub).get(task))
             .addAllResetReapplyExcludeTypes(List.of(excluded))
             .build();
-    String runId = env.service.blockingStub().resetWorkflowExecution(request).getRunId();
+    String runId = Env.repeated(env.calm, () -> env.service.blockingStub().resetWorkflowExecution(request)).getRunId();
     env.watch(execution.getWorkflowId(), execution.getRunId());
     return env.client.newUntypedWorkflowStub(execution.getWorkflowId(), Optional.of(runId), Optional.empty());
   }

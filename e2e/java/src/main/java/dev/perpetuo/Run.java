@@ -83,7 +83,7 @@ public final class Run {
         WorkerOptions.newBuilder().setMaxHeartbeatThrottleInterval(often).setDefaultHeartbeatThrottleInterval(often).build();
     Worker worker = factory.newWorker(queue, options);
     Workflows.register(worker);
-    factory.start();
+    Env.repeat(!rough, factory::start);
     TreeSet<String> failed = new TreeSet<>();
     int passes = 0;
     int replayed = 0;

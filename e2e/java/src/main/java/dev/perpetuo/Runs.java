@@ -65,10 +65,10 @@ final class Runs {
   private static void retry(Env env) {
     RetryOptions retry = Workflows.retry(3);
     WorkflowStub good = env.stub("FailsUntil", options -> options.setRetryOptions(retry));
-    good.start(3);
+    env.begin(good, 3);
     Laws.equal(3, good.getResult(Integer.class), "the third attempt");
     WorkflowStub bad = env.stub("FailsUntil", options -> options.setRetryOptions(retry));
-    bad.start(9);
+    env.begin(bad, 9);
     WorkflowFailedException failed = Env.failure(WorkflowFailedException.class, () -> bad.getResult(Integer.class));
     Laws.equal(RetryState.RETRY_STATE_MAXIMUM_ATTEMPTS_REACHED, failed.getRetryState(), "no attempt is left");
     RetryOptions picky = RetryOptions.newBuilder(retry).setDoNotRetry("NotYet").build();
@@ -171,11 +171,11 @@ final class Runs {
 
   private static void cancel(Env env) throws Exception {
     WorkflowStub stub = env.start("Tidy", false);
-    env.until(() -> stub.query("stage", String.class).equals("begun"), "its begin");
+    env.until(() -> env.query(stub, "stage", String.class).equals("begun"), "its begin");
     stub.cancel("a reason");
     stub.cancel();
     Laws.require(failureOf(stub) instanceof CanceledFailure, "cancelled");
-    Laws.equal("cleaned", stub.query("stage", String.class), "after cleaning up");
+    Laws.equal("cleaned", env.query(stub, "stage", String.class), "after cleaning up");
     Laws.equal(1L, env.count(stub, "WORKFLOW_EXECUTION_CANCEL_REQUESTED"), "asked once");
     stub.cancel();
   }
@@ -201,12 +201,13 @@ final class Runs {
   /** Makes the search attribute of this suite where a server wants to know it beforehand. */
   private static void searchAttribute(Env env) throws Exception {
     var operator = OperatorServiceGrpc.newBlockingStub(env.service.getRawChannel());
+    var add =
+        AddSearchAttributesRequest.newBuilder()
+            .setNamespace("default")
+            .putSearchAttributes("E2eKeyword", IndexedValueType.INDEXED_VALUE_TYPE_KEYWORD)
+            .build();
     try {
-      operator.addSearchAttributes(
-          AddSearchAttributesRequest.newBuilder()
-              .setNamespace("default")
-              .putSearchAttributes("E2eKeyword", IndexedValueType.INDEXED_VALUE_TYPE_KEYWORD)
-              .build());
+      Env.repeated(env.calm, () -> operator.addSearchAttributes(add));
     } catch (StatusRuntimeException failure) {
       Status.Code code = failure.getStatus().getCode();
       if (code == Status.Code.UNIMPLEMENTED) {
@@ -215,7 +216,9 @@ final class Runs {
       Laws.equal(Status.Code.ALREADY_EXISTS, code, "adding it");
     }
     var list = ListSearchAttributesRequest.newBuilder().setNamespace("default").build();
-    env.until(() -> operator.listSearchAttributes(list).containsCustomAttributes("E2eKeyword"), "the attribute");
+    env.until(
+        () -> Env.repeated(env.calm, () -> operator.listSearchAttributes(list)).containsCustomAttributes("E2eKeyword"),
+        "the attribute");
   }
 
   private static void versions(Env env) {

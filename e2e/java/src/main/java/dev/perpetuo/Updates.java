@@ -44,7 +44,7 @@ final class Updates {
     Laws.equal(15, handle.getResultAsync().get(), "accepted, then completed");
     Laws.equal(15, stub.startUpdate(slow, 10).getResultAsync().get(), "the same id is the same update");
     Laws.equal(15, stub.getUpdateHandle("slow-one", Integer.class).getResultAsync().get(), "for whoever asks");
-    Laws.equal(15, stub.query("balance", Integer.class), "the balance");
+    Laws.equal(15, env.query(stub, "balance", Integer.class), "the balance");
     stub.signal("release");
     Laws.equal(15, stub.getResult(Integer.class), "the result");
     Laws.equal(3L, env.count(stub, "WORKFLOW_EXECUTION_UPDATE_ACCEPTED"), "refused updates leave nothing");
