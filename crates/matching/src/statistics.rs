@@ -1,5 +1,5 @@
-//! What `DescribeTaskQueue` tells about a partition: rates and recent pollers. Only
-//! numbers; nothing is decided by them.
+//! What `DescribeTaskQueue` tells about a partition: rates and recent pollers. Who gets
+//! which task does not depend on them; the advice to add pollers does.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

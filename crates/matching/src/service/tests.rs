@@ -927,3 +927,19 @@ async fn polls_are_told_when_more_or_fewer_of_them_would_do() {
     })
     .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn more_pollers_are_advised_while_shards_schedule_more_than_is_taken() {
+    with_service(|bed| async move {
+        for (scheduled_event_id, added, advice) in [(1, 1, None), (2, 1, None), (3, 10, Some(1))] {
+            let tasks = vec![TaskRef { scheduled_event_id, ..task("") }];
+            let offer = OfferTasks { tasks, added: vec![0, 0, added], ..Default::default() };
+            bed.call(key(ACT, false), Request::Offer(offer)).await.unwrap();
+            let body = bed.poll(ACT, false, "a").await.await.unwrap().unwrap();
+            let decision = PollActivityTaskQueueResponse::decode(body).unwrap().poller_scaling_decision;
+            assert_eq!(decision.map(|decision| decision.poll_request_delta_suggestion), advice, "{scheduled_event_id}");
+            pass(1).await;
+        }
+    })
+    .await;
+}
