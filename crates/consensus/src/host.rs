@@ -58,7 +58,7 @@ pub struct Config {
     pub sleep_after: Option<Duration>,
     /// How much the log grows until then; no more than two of its segments. After a crash as
     /// much is applied again. The longer the wait, the more rows are gone before they would
-    /// have to be written.
+    /// have to be written; but they take about as much memory as they took of the log.
     pub checkpoint_log_bytes: u64,
 }
 
@@ -75,7 +75,7 @@ impl Default for Config {
             copy_chunk_bytes: 1 << 20,
             sleep_after: Some(Duration::from_secs(5)),
             checkpoint_interval: Duration::from_secs(2),
-            checkpoint_log_bytes: 128 << 20,
+            checkpoint_log_bytes: 64 << 20,
         }
     }
 }

@@ -55,7 +55,7 @@ pub struct LsmConfig {
 
 impl Default for LsmConfig {
     fn default() -> Self {
-        // More than 128 MiB of log make: just before each checkpoint there would be a flush, and then one of next to nothing.
+        // Well above what the log makes between two checkpoints: else each would follow a flush, and write next to nothing.
         Self { memtable_bytes: 160 << 20, cache_bytes: 32 << 20, has_thread: true, prefixes: PrefixExtractor::NONE }
     }
 }
