@@ -42,7 +42,9 @@ export class Env {
 
   /** A handle like the one that the start of the latest chain of runs gave. */
   async chain(workflowId) {
-    const { firstExecutionRunId } = (await this.history(workflowId)).events[0].workflowExecutionStartedEventAttributes;
+    const { events } = await this.history(workflowId);
+    const { firstExecutionRunId, originalExecutionRunId } = events[0].workflowExecutionStartedEventAttributes;
+    if (firstExecutionRunId === originalExecutionRunId) throw new Error('the run that a start has made does not know it again');
     return Object.assign(this.client.workflow.getHandle(workflowId, undefined, { firstExecutionRunId }), { firstExecutionRunId });
   }
 

@@ -77,7 +77,9 @@ final class Env {
     try {
       stub.start(arguments);
     } catch (WorkflowExecutionAlreadyStarted failure) {
-      if (calm) {
+      var refusing = failure.getExecution();
+      HistoryEvent started = history(refusing.getWorkflowId(), refusing.getRunId()).getEvents().get(0);
+      if (calm || started.getWorkflowExecutionStartedEventAttributes().getFirstExecutionRunId().equals(refusing.getRunId())) {
         throw failure;
       }
     }
