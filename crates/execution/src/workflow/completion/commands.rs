@@ -171,8 +171,11 @@ impl<'step, 'limits> Turn<'step, 'limits> {
             ) => external::request_cancel(self, a),
             (CommandType::ProtocolMessage, Some(A::ProtocolMessageCommandAttributes(a))) => self.message(&a.message_id),
             (kind, attributes) if is_close(kind) => close::execute(self, kind, attributes),
-            (kind, None) => Err(not_set(kind)),
-            (kind, Some(_)) => Err(not_built(kind)),
+            (CommandType::ScheduleNexusOperation, Some(A::ScheduleNexusOperationCommandAttributes(_)))
+            | (CommandType::RequestCancelNexusOperation, Some(A::RequestCancelNexusOperationCommandAttributes(_))) => {
+                Err(not_built(kind))
+            }
+            (kind, _) => Err(not_set(kind)),
         }
     }
 }
