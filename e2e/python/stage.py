@@ -11,7 +11,7 @@ production set-up has: it hands each new connection to the next node that accept
 whose node dies is cut, and what happens then is up to the SDK. Of several commands, each after `--`, one more than there
 are processors run side by side. With all of them at once, none would be done earlier, and workers be too late for timeouts.
 
-`lossy` is one node behind the program of `e2e/go/lossy`, which loses the first answer to every call.
+`lossy` is one node behind the program of `e2e/go/lossy`, which loses answers. A run in which it has lost none fails.
 """
 
 import argparse
@@ -70,6 +70,16 @@ def perform(commands: list[list[str]], address: str) -> int:
         return next((code for code in pool.map(run, commands) if code), 0)
 
 
+def perform_lossy(commands: list[list[str]], proxy_command: list[str]) -> int:
+    """The same behind the proxy."""
+    with subprocess.Popen(proxy_command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as proxy:
+        code = perform(commands, proxy.stdout.readline().strip())
+        proxy.stdin.close()
+        losses = int(proxy.stdout.readline())
+    print(f"stage: {losses} answers lost")
+    return code or int(losses == 0)
+
+
 def main() -> int:
     if "--" not in sys.argv:
         sys.exit(__doc__)
@@ -79,9 +89,13 @@ def main() -> int:
     parser.add_argument("mode", choices=["one", "three", "killing", "lossy"])
     parser.add_argument("--every-seconds", type=float, default=20)
     parser.add_argument("--proxy", help="of `lossy`: the program")
-    parser.add_argument("--tasks", default="0", help="for that: the share of tasks that are lost on their way to workers")
-    parser.add_argument("--silence", default="0s", help="for that: how long it may take until a caller hears of a loss")
+    parser.add_argument("--tasks", help="for that: the share of tasks that are lost on their way to workers")
+    parser.add_argument("--silence", help="for that: how long it may take until a caller hears of a loss")
     args = parser.parse_args(sys.argv[1:cut])
+    if args.mode == "lossy" and not args.proxy:
+        parser.error("`lossy` needs --proxy")
+    if args.mode != "lossy" and (args.proxy or args.tasks or args.silence):
+        parser.error("--proxy, --tasks and --silence are only for `lossy`")
     groups = itertools.groupby(sys.argv[cut:], lambda word: word == "--")
     commands = [list(group) for is_mark, group in groups if not is_mark]
     if args.mode == "one":
@@ -89,9 +103,8 @@ def main() -> int:
             return perform(commands, server.address)
     if args.mode == "lossy":
         with DevServer(args.binary) as server:
-            command = [args.proxy, server.address, "--tasks", args.tasks, "--silence", args.silence]
-            with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as proxy:
-                return perform(commands, proxy.stdout.readline().strip())
+            options = ["--tasks", args.tasks or "0", "--silence", args.silence or "0s"]
+            return perform_lossy(commands, [args.proxy, server.address, *options])
     with Cluster(args.binary) as cluster:
         balancer = Balancer(cluster.addresses)
         if args.mode == "three":

@@ -34,7 +34,7 @@ pub(crate) enum Mode {
     Three,
     /// Three nodes, of which a leader is killed every 20 s and started again.
     Killing,
-    /// One node, behind a proxy that loses the first answer to every call.
+    /// One node, behind a proxy that loses the first answer to most requests.
     Lossy,
 }
 

@@ -1,6 +1,7 @@
-// Stands between SDKs and a server, and loses the first answer to every call: the server has done what was asked, the
+// Stands between SDKs and a server, and loses the first answer to a request: the server has done what was asked, the
 // caller is told UNAVAILABLE, and its repetition gets through. A node that is killed does that to the few calls that
-// it has in hand; here it happens to all of them, in every run. Prints where it listens, and ends with its input.
+// it has in hand; here it happens to all but greetings, refusals and what brings tasks. Prints where it listens, and
+// at the end of its input how many answers it has lost.
 //
 //	go run ./lossy 127.0.0.1:7233
 //	go run ./lossy 127.0.0.1:7233 --tasks 0.1     and a tenth of the answers that bring tasks to workers
@@ -20,6 +21,7 @@ import (
 	"path"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	_ "go.temporal.io/api/operatorservice/v1"
@@ -50,7 +52,8 @@ type proxy struct {
 	taskShare float64
 	silence   time.Duration
 	// The fingerprints of the requests that have lost an answer. Each loses one, so that no repetition depends on luck.
-	lost sync.Map
+	lost   sync.Map
+	losses atomic.Int64
 }
 
 func (p *proxy) forward(_ any, stream grpc.ServerStream) error {
@@ -65,6 +68,7 @@ func (p *proxy) forward(_ any, stream grpc.ServerStream) error {
 		return err
 	}
 	if p.loses(method, request) {
+		p.losses.Add(1)
 		time.Sleep(time.Duration(rand.Float64() * float64(p.silence)))
 		return status.Error(codes.Unavailable, "the answer to "+path.Base(method)+" was lost")
 	}
@@ -118,4 +122,5 @@ func main() {
 	go func() { log.Fatal(front.Serve(listener)) }()
 	fmt.Println(listener.Addr())
 	_, _ = io.Copy(io.Discard, os.Stdin)
+	fmt.Println(p.losses.Load())
 }
