@@ -18,7 +18,7 @@ from typing import Any
 from google.protobuf import text_format
 from temporalio.api.enums.v1 import EventType
 from temporalio.api.history.v1 import HistoryEvent
-from temporalio.client import Client, WorkflowHandle, WorkflowHistory
+from temporalio.client import Client, WorkflowExecutionStatus, WorkflowHandle, WorkflowHistory
 from temporalio.common import RetryPolicy
 from temporalio.exceptions import WorkflowAlreadyStartedError
 from temporalio.service import RPCError, RPCStatusCode
@@ -101,7 +101,7 @@ async def start(client: Client, workflow: Any, args: Sequence[Any], options: dic
 
 
 class Env:
-    """What a scenario has to itself. `calm` is false while nodes are killed: then attempts may be lost and repeated."""
+    """What a scenario has to itself. `calm` is false where answers and tasks can be lost, with a node or by a proxy."""
 
     def __init__(self, name: str, client: Client, worker_client: Client, calm: bool) -> None:
         self.name = name
@@ -149,8 +149,8 @@ class Env:
         return await (await self.start(workflow, *args, **options)).result()
 
     async def ending(self, call: Awaitable[Any]) -> None:
-        """A call that ends something. Where answers are lost its repetition finds that gone; what the scenario
-        asserts next shows that the first one worked."""
+        """A call that ends something. Where answers are lost its repetition finds that gone, which cannot be told
+        from a refusal: the caller has to assert that the first one worked."""
         try:
             await call
         except RPCError as error:
@@ -159,6 +159,7 @@ class Env:
 
     async def terminate(self, handle: WorkflowHandle, *details: Any, reason: str | None = None) -> None:
         await self.ending(handle.terminate(*details, reason=reason))
+        assert (await handle.describe()).status == WorkflowExecutionStatus.TERMINATED
 
     async def history(self, handle: WorkflowHandle) -> WorkflowHistory:
         """Of the very run that the handle was started with."""

@@ -219,7 +219,7 @@ def result(step: Step) -> Any:
 
 
 def blurred(value: Any) -> Any:
-    """A value without what depends on attempts: those are lost while nodes are killed, with the worker's answer or task."""
+    """A value without what depends on attempts: one is lost with its task, or with the worker's answer."""
     if isinstance(value, list):
         return [blurred(one) for one in value]
     return "an end" if value in ENDS else value

@@ -2,7 +2,7 @@
 laws, and the SDK replays it. A seed that fails is printed with its program and can be run alone.
 
     random_workflows.py BINARY [--seeds 60] [--first 1] [--features children,updates]
-    random_workflows.py HOST:PORT [--rough] [--seconds 60]   a server that runs already; with --rough its nodes are killed
+    random_workflows.py HOST:PORT [--rough] [--seconds 60]   a server that runs already; with --rough it may lose answers
 """
 
 import argparse
@@ -455,7 +455,7 @@ async def main() -> None:
     parser.add_argument("--first", type=int, default=1)
     parser.add_argument("--seconds", type=float, default=0, help="go on with further seeds until so much time is over")
     parser.add_argument("--features", default=",".join(BUILT), help=f"of {','.join(programs.FEATURES)}")
-    parser.add_argument("--rough", action="store_true", help="nodes are being killed: attempts of activities may be lost")
+    parser.add_argument("--rough", action="store_true", help="answers and tasks can be lost, with a node or by a proxy")
     given = parser.parse_args()
     laws.prove()
     features = set(filter(None, given.features.split(",")))

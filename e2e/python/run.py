@@ -1,7 +1,7 @@
 """Runs the scenarios, all at once, against the server that listens at an address.
 
     python e2e/python/run.py 127.0.0.1:7233            what a developer's server says
-    python e2e/python/run.py ADDRESS --rough            nodes are being killed meanwhile
+    python e2e/python/run.py ADDRESS --rough            answers and tasks can be lost
     python e2e/python/run.py ADDRESS signals timers     some scenarios only
 
 Any server will do, the official one too: that is how the scenarios themselves are checked. `stage.py` starts servers.
@@ -94,7 +94,7 @@ async def main() -> int:
     parser = argparse.ArgumentParser()
     parser.add_argument("address")
     parser.add_argument("names", nargs="*", help="scenarios; without names: all")
-    parser.add_argument("--rough", action="store_true", help="nodes are killed meanwhile: an attempt may be lost")
+    parser.add_argument("--rough", action="store_true", help="answers and tasks can be lost, with a node or by a proxy")
     parser.add_argument("--seconds", type=float, default=0, help="begin another pass until so much time is over")
     parser.add_argument("--verbose", action="store_true")
     args = parser.parse_args()

@@ -1,4 +1,5 @@
 // What every scenario is given: a client, a worker that runs all workflows, and checks of all histories at the end.
+import assert from 'node:assert/strict';
 import { setTimeout as delay } from 'node:timers/promises';
 import { NativeConnection, Worker } from '@temporalio/worker';
 import * as laws from './laws.mjs';
@@ -16,7 +17,7 @@ export class Env {
     this.name = name;
     this.stage = stage;
     this.client = stage.client;
-    /** No node is being killed: what is tried once happens once. */
+    /** No answer and no task is lost: what is tried once happens once. */
     this.calm = stage.calm;
     this.queue = stage.queue;
     this.ids = 0;
@@ -90,8 +91,8 @@ export class Env {
   }
 
   /**
-   * A call that ends something. Where answers are lost its repetition finds that gone; what the scenario asserts next
-   * shows that the first one worked.
+   * A call that ends something. Where answers are lost its repetition finds that gone, which cannot be told from a
+   * refusal: the caller has to assert that the first one worked.
    */
   async ending(call) {
     try {
@@ -103,6 +104,7 @@ export class Env {
 
   async terminate(handle, reason) {
     await this.ending(handle.terminate(reason));
+    assert.equal((await handle.describe()).status.name, 'TERMINATED');
   }
 
   /** A worker of its own: to be restarted, or with other options. */

@@ -1,7 +1,7 @@
 // Runs the scenarios, all at once, against the server that listens at an address.
 //
 //     node run.mjs 127.0.0.1:7233                 what a developer's server says
-//     node run.mjs ADDRESS --rough --seconds 60   nodes are being killed meanwhile; begin anew until so much time is over
+//     node run.mjs ADDRESS --rough --seconds 60   answers and tasks can be lost; begin anew until so much time is over
 //     node run.mjs ADDRESS cron updates           some scenarios only
 //
 // Any server will do, the official one too: that is how the scenarios themselves are checked.

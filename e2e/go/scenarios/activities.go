@@ -138,14 +138,19 @@ var _ = scenario("activity failure with causes and details", func(e *env) {
 })
 
 var _ = scenario("activity says when to retry", func(e *env) {
+	// An attempt that is lost names no delay, and nobody could wait for a slow policy. There the delay is the longer one.
+	interval, delay := 2*time.Minute, 300*time.Millisecond
+	if !e.calm {
+		interval, delay = 50*time.Millisecond, 4*time.Second
+	}
 	soon := func(ctx context.Context) (int32, error) {
 		if activity.GetInfo(ctx).Attempt == 1 {
-			options := temporal.ApplicationErrorOptions{NextRetryDelay: 300 * time.Millisecond}
+			options := temporal.ApplicationErrorOptions{NextRetryDelay: delay}
 			return 0, temporal.NewApplicationErrorWithOptions("soon again", "Soon", options)
 		}
 		return activity.GetInfo(ctx).Attempt, nil
 	}
-	delayed := func(ctx workflow.Context, interval time.Duration) (attempt int32, err error) {
+	delayed := func(ctx workflow.Context) (attempt int32, err error) {
 		ctx = workflow.WithActivityOptions(ctx, workflow.ActivityOptions{
 			StartToCloseTimeout: 5 * time.Second, RetryPolicy: &temporal.RetryPolicy{InitialInterval: interval},
 		})
@@ -154,12 +159,12 @@ var _ = scenario("activity says when to retry", func(e *env) {
 	}
 	w := e.work(named{"delayed": delayed}, named{"soon": soon})
 	defer w.Stop()
-	// By the policy the second attempt would wait for two minutes; not so long when the first may be lost.
-	interval := 2 * time.Minute
-	if !e.calm {
-		interval = 5 * time.Second
-	}
-	check(result[int32](e, e.start("delayed", interval)) >= 2, "it did not retry")
+	run := e.start("delayed")
+	check(result[int32](e, run) >= 2, "it did not retry")
+	events := e.history(run)
+	scheduled := events.all(enumspb.EVENT_TYPE_ACTIVITY_TASK_SCHEDULED)[0].EventTime.AsTime()
+	waited := events.all(enumspb.EVENT_TYPE_ACTIVITY_TASK_STARTED)[0].EventTime.AsTime().Sub(scheduled)
+	check(waited >= delay, "it was tried again after %v", waited)
 })
 
 var _ = scenario("activity resumes from its heartbeat", func(e *env) {

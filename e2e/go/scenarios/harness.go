@@ -22,7 +22,7 @@ import (
 	"go.temporal.io/sdk/workflow"
 )
 
-// What a scenario has to itself. It is calm unless nodes are being killed: then attempts may be lost and repeated.
+// What a scenario has to itself. It is calm unless answers and tasks can be lost, with a node or by a proxy.
 type env struct {
 	name, unique, queue string
 	client              client.Client
@@ -201,8 +201,8 @@ func (e *env) failure(run client.WorkflowRun) error {
 	return err
 }
 
-// For the outcome of a call that ends something. Where answers are lost its repetition finds that gone; what the
-// scenario asserts next shows that the first one worked.
+// For the outcome of a call that ends something. Where answers are lost its repetition finds that gone, which
+// cannot be told from a refusal: the caller has to assert that the first one worked.
 func (e *env) ended(err error) {
 	var missing *serviceerror.NotFound
 	if e.calm || !errors.As(err, &missing) {
@@ -212,6 +212,8 @@ func (e *env) ended(err error) {
 
 func (e *env) terminate(run client.WorkflowRun, reason string, details ...any) {
 	e.ended(e.client.TerminateWorkflow(e.ctx, run.GetID(), "", reason, details...))
+	latest := e.describe(e.client.GetWorkflow(e.ctx, run.GetID(), ""))
+	equal(latest.WorkflowExecutionInfo.Status, enumspb.WORKFLOW_EXECUTION_STATUS_TERMINATED)
 }
 
 func (e *env) describe(run client.WorkflowRun) *workflowservice.DescribeWorkflowExecutionResponse {

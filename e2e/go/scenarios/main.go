@@ -2,7 +2,7 @@
 // the official one too: that is how the scenarios themselves are checked.
 //
 //	go run ./scenarios 127.0.0.1:7233               what a developer's server says
-//	go run ./scenarios 127.0.0.1:7233 --rough       nodes are being killed meanwhile
+//	go run ./scenarios 127.0.0.1:7233 --rough       answers and tasks can be lost
 //	go run ./scenarios 127.0.0.1:7233 --only a,b    some scenarios only
 package main
 
@@ -106,7 +106,7 @@ func main() {
 		os.Exit(2)
 	}
 	flags := flag.NewFlagSet("scenarios", flag.ExitOnError)
-	rough := flags.Bool("rough", false, "nodes are killed meanwhile: an attempt may be lost")
+	rough := flags.Bool("rough", false, "answers and tasks can be lost, with a node or by a proxy")
 	seconds := flags.Int("seconds", 0, "begin another pass until so much time is over")
 	verbose := flags.Bool("verbose", false, "one line for each scenario")
 	only := flags.String("only", "", "names, with commas between them")

@@ -174,33 +174,35 @@ async def activity_failure_with_causes_and_details(env: Env) -> None:
 
 
 @activity.defn
-async def patient() -> int:
+async def patient(delay_ms: int) -> int:
     if activity.info().attempt == 1:
-        raise ApplicationError("soon again", next_retry_delay=timedelta(milliseconds=300))
+        raise ApplicationError("soon again", next_retry_delay=timedelta(milliseconds=delay_ms))
     return activity.info().attempt
 
 
 @workflow.defn
 class NextDelay:
     @workflow.run
-    async def run(self, interval_seconds: int) -> int:
+    async def run(self, interval_ms: int, delay_ms: int) -> int:
         return await workflow.execute_activity(
             patient,
+            delay_ms,
             start_to_close_timeout=timedelta(seconds=5),
-            retry_policy=RetryPolicy(initial_interval=timedelta(seconds=interval_seconds)),
+            retry_policy=RetryPolicy(initial_interval=timedelta(milliseconds=interval_ms)),
         )
 
 
 @scenario
 async def activity_says_when_to_retry(env: Env) -> None:
+    # An attempt that is lost names no delay, and nobody could wait for a slow policy. There the delay is the longer one.
+    interval_ms, delay_ms = (120_000, 300) if env.calm else (50, 4000)
     async with env.worker([NextDelay], [patient]):
-        # By the policy the second attempt would wait for two minutes; not so long when the first may be lost.
-        handle = await env.start(NextDelay.run, 120 if env.calm else 5)
+        handle = await env.start(NextDelay.run, interval_ms, delay_ms)
         assert await handle.result() >= 2
     history = await env.history(handle)
     events = {event.event_type: event for event in history.events}
     scheduled, started = events[10].event_time.ToDatetime(), events[11].event_time.ToDatetime()
-    assert started - scheduled >= timedelta(milliseconds=300)
+    assert started - scheduled >= timedelta(milliseconds=delay_ms)
 
 
 @activity.defn

@@ -24,8 +24,10 @@ scenario('activity-retries', async (env) => {
 });
 
 scenario('activity-next-retry-delay', async (env) => {
-  // An attempt that is lost names no delay.
-  assert((await env.run('nextDelay', [env.calm ? '10m' : '5s'])) >= 2);
+  // An attempt that is lost names no delay, and nobody could wait for a slow policy. There the delay is the longer one.
+  const [interval, delayMs] = env.calm ? ['10m', 100] : ['50ms', 4000];
+  const { attempt, waitedMs } = await env.run('nextDelay', [interval, delayMs]);
+  assert(attempt >= 2 && waitedMs >= delayMs, `attempt ${attempt} after ${waitedMs} ms`);
 });
 
 scenario('activity-timeouts', async (env) => {

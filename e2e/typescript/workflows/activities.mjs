@@ -42,9 +42,10 @@ export async function retries() {
   return { second, fatal, marked, exhausted };
 }
 
-export async function nextDelay(initialInterval) {
+export async function nextDelay(initialInterval, delayMs) {
   const slow = proxyActivities({ startToCloseTimeout: '30s', retry: { initialInterval } });
-  return await slow.failWithDelay(100);
+  const begun = Date.now();
+  return { attempt: await slow.failWithDelay(delayMs), waitedMs: Date.now() - begun };
 }
 
 export async function timeouts() {

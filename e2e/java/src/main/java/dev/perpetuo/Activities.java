@@ -28,10 +28,12 @@ final class Activities {
 
   @SuppressWarnings("unchecked")
   private static void retries(Env env) {
-    // An attempt that is lost names no delay.
-    WorkflowStub stub = env.start("Retries", env.calm ? 600 : 5);
+    // An attempt that is lost names no delay, and nobody could wait for a slow policy. There the delay is the longer one.
+    int delayMillis = env.calm ? 100 : 4000;
+    WorkflowStub stub = env.start("Retries", env.calm ? 600_000 : 50, delayMillis);
     Map<String, Object> found = stub.getResult(Map.class);
     Laws.require((int) found.get("third") >= 3 && (int) found.get("delayed") >= 2, "attempts are counted: " + found);
+    Laws.require((int) found.get("waited") >= delayMillis, "the delay is kept: " + found);
     String fatal = String.join(", ", (List<String>) found.get("fatal"));
     String expected = "ActivityFailure NON_RETRYABLE_FAILURE, ApplicationFailure Fatal: attempt " + (env.calm ? "1" : "\\d+");
     Laws.require(fatal.matches(expected), "fatal: " + fatal);

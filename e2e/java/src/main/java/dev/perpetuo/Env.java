@@ -36,7 +36,7 @@ final class Env {
   final String queue;
   final String name;
 
-  /** No node is being killed: what is tried once happens once. */
+  /** No answer and no task is lost: what is tried once happens once. */
   final boolean calm;
 
   private static final int ATTEMPTS = 10;
@@ -171,8 +171,8 @@ final class Env {
   }
 
   /**
-   * A call that ends something. Where answers are lost its repetition finds that gone; what the scenario asserts next
-   * shows that the first one worked.
+   * A call that ends something. Where answers are lost its repetition finds that gone, which cannot be told from a
+   * refusal: the caller has to assert that the first one worked.
    */
   void ending(Runnable call) {
     try {
@@ -186,6 +186,7 @@ final class Env {
 
   void terminate(WorkflowStub stub, String reason) {
     ending(() -> stub.terminate(reason, "a detail"));
+    Laws.equal("WORKFLOW_EXECUTION_STATUS_TERMINATED", stub.describe().getStatus().name(), "after its termination");
   }
 
   long count(WorkflowStub stub, String kind) {

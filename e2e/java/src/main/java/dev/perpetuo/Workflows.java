@@ -89,11 +89,11 @@ final class Workflows {
   @WorkflowInterface
   public interface Retries {
     @WorkflowMethod(name = "Retries")
-    Map<String, Object> run(int slowSeconds);
+    Map<String, Object> run(int intervalMillis, int delayMillis);
 
     final class Impl implements Retries {
       @Override
-      public Map<String, Object> run(int slowSeconds) {
+      public Map<String, Object> run(int intervalMillis, int delayMillis) {
         Map<String, Object> found = new LinkedHashMap<>();
         found.put("third", work(patient(0)).failUntil(3, "Temporary"));
         RetryOptions picky = RetryOptions.newBuilder(retry(0)).setDoNotRetry("Fatal").build();
@@ -101,8 +101,10 @@ final class Workflows {
         found.put("fatal", causesOf(() -> pickily.failUntil(100, "Fatal")));
         found.put("marked", causesOf(() -> work(patient(0)).failForGood()));
         found.put("exhausted", causesOf(() -> work(patient(2)).failUntil(100, "Temporary")));
-        RetryOptions slow = RetryOptions.newBuilder().setInitialInterval(Duration.ofSeconds(slowSeconds)).build();
-        found.put("delayed", work(patient(0).setRetryOptions(slow)).failWithDelay(100));
+        RetryOptions policy = RetryOptions.newBuilder().setInitialInterval(Duration.ofMillis(intervalMillis)).build();
+        long begun = Workflow.currentTimeMillis();
+        found.put("delayed", work(patient(0).setRetryOptions(policy)).failWithDelay(delayMillis));
+        found.put("waited", Workflow.currentTimeMillis() - begun);
         return found;
       }
     }
