@@ -376,9 +376,16 @@ impl Cluster {
     }
 
     /// Stops a node in order. What it had is still there when it starts again.
+    ///
+    /// Resolves when the others know. One that has not yet read the end of its connection may still send
+    /// a request there, and cannot tell afterwards that it never arrived.
     pub(crate) async fn stop(&mut self, id: u64) {
-        let node = self.nodes.remove(&id).unwrap();
-        node.node.shutdown().await;
+        let stopped = self.nodes.remove(&id).unwrap();
+        let this = stopped.node.router().this_node();
+        stopped.node.shutdown().await;
+        drop(stopped);
+        let is_missed = |other: &TestNode| !other.node.router().live_nodes().contains(&this);
+        until("the others to miss the node", || self.nodes.values().all(is_missed)).await;
     }
 
     pub(crate) fn at(&self, id: u64) -> &TestNode {
