@@ -283,6 +283,14 @@ fn attributes(call: &Call) -> (CommandType, Option<Attributes>) {
                 upserted_memo: Some(Memo { fields: named(&call.text("fields")) }),
             }),
         ),
+        "nexus" => (
+            CommandType::ScheduleNexusOperation,
+            Attributes::ScheduleNexusOperationCommandAttributes(Default::default()),
+        ),
+        "cancel-nexus" => (
+            CommandType::RequestCancelNexusOperation,
+            Attributes::RequestCancelNexusOperationCommandAttributes(Default::default()),
+        ),
         _ => return closing(call),
     };
     (kind, Some(attributes))
