@@ -1,6 +1,7 @@
 // Activities: retries, timeouts, heartbeats, cancellation, completion from elsewhere, local ones, many of them.
 import assert from 'node:assert/strict';
 import { ActivityFailure, ApplicationFailure } from '@temporalio/common';
+import { tsToDate } from '@temporalio/common/lib/time.js';
 import { AsyncCompletionClient } from '@temporalio/client';
 import { tokens } from '../activities.mjs';
 import { check, kind } from '../laws.mjs';
@@ -26,8 +27,12 @@ scenario('activity-retries', async (env) => {
 scenario('activity-next-retry-delay', async (env) => {
   // An attempt that is lost names no delay, and nobody could wait for a slow policy. There the delay is the longer one.
   const [interval, delayMs] = env.calm ? ['10m', 100] : ['50ms', 4000];
-  const { attempt, waitedMs } = await env.run('nextDelay', [interval, delayMs]);
-  assert(attempt >= 2 && waitedMs >= delayMs, `attempt ${attempt} after ${waitedMs} ms`);
+  const handle = await env.start('nextDelay', [interval, delayMs]);
+  assert((await handle.result()) >= 2);
+  const { events } = await handle.fetchHistory();
+  const millisOf = (attributes) => tsToDate(events.find((event) => event[attributes]).eventTime).getTime();
+  const waitedMs = millisOf('activityTaskStartedEventAttributes') - millisOf('activityTaskScheduledEventAttributes');
+  assert(waitedMs >= delayMs, `it was tried again after ${waitedMs} ms`);
 });
 
 scenario('activity-timeouts', async (env) => {

@@ -44,8 +44,7 @@ export async function retries() {
 
 export async function nextDelay(initialInterval, delayMs) {
   const slow = proxyActivities({ startToCloseTimeout: '30s', retry: { initialInterval } });
-  const begun = Date.now();
-  return { attempt: await slow.failWithDelay(delayMs), waitedMs: Date.now() - begun };
+  return await slow.failWithDelay(delayMs);
 }
 
 export async function timeouts() {

@@ -1,7 +1,9 @@
 // Activities: retries, timeouts, heartbeats, cancellation, completion from elsewhere, local ones, many of them.
 package dev.perpetuo;
 
+import com.google.protobuf.util.Timestamps;
 import io.temporal.activity.ActivityInfo;
+import io.temporal.api.history.v1.HistoryEvent;
 import io.temporal.client.ActivityCompletionClient;
 import io.temporal.client.ActivityNotExistsException;
 import io.temporal.client.WorkflowFailedException;
@@ -33,7 +35,9 @@ final class Activities {
     WorkflowStub stub = env.start("Retries", env.calm ? 600_000 : 50, delayMillis);
     Map<String, Object> found = stub.getResult(Map.class);
     Laws.require((int) found.get("third") >= 3 && (int) found.get("delayed") >= 2, "attempts are counted: " + found);
-    Laws.require((int) found.get("waited") >= delayMillis, "the delay is kept: " + found);
+    List<HistoryEvent> events = env.events(stub);
+    long waited = lastMillis(events, "ACTIVITY_TASK_STARTED") - lastMillis(events, "ACTIVITY_TASK_SCHEDULED");
+    Laws.require(waited >= delayMillis, "it was tried again after " + waited + " ms");
     String fatal = String.join(", ", (List<String>) found.get("fatal"));
     String expected = "ActivityFailure NON_RETRYABLE_FAILURE, ApplicationFailure Fatal: attempt " + (env.calm ? "1" : "\\d+");
     Laws.require(fatal.matches(expected), "fatal: " + fatal);
@@ -47,6 +51,11 @@ final class Activities {
     Laws.equal(
         "ActivityFailure MAXIMUM_ATTEMPTS_REACHED", ((List<String>) found.get("exhausted")).get(0), "exhausted");
     Laws.equal(5L, env.count(stub, "ACTIVITY_TASK_STARTED"), "attempts that fail leave no events");
+  }
+
+  private static long lastMillis(List<HistoryEvent> events, String kind) {
+    List<HistoryEvent> all = events.stream().filter(event -> Laws.kind(event).equals(kind)).toList();
+    return Timestamps.toMillis(all.get(all.size() - 1).getEventTime());
   }
 
   @SuppressWarnings("unchecked")

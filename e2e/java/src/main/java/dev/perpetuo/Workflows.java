@@ -102,9 +102,7 @@ final class Workflows {
         found.put("marked", causesOf(() -> work(patient(0)).failForGood()));
         found.put("exhausted", causesOf(() -> work(patient(2)).failUntil(100, "Temporary")));
         RetryOptions policy = RetryOptions.newBuilder().setInitialInterval(Duration.ofMillis(intervalMillis)).build();
-        long begun = Workflow.currentTimeMillis();
         found.put("delayed", work(patient(0).setRetryOptions(policy)).failWithDelay(delayMillis));
-        found.put("waited", Workflow.currentTimeMillis() - begun);
         return found;
       }
     }
