@@ -37,7 +37,7 @@ const QUICK: &[Planted] = &[
 ];
 /// Seeds that have found what the first ones do not: they are tried before the others.
 const HINTS: &[(Planted, u64)] =
-    &[(Planted::ForgetFence, 29), (Planted::VoteTooSoon, 24), (Planted::ReadUncommitted, 34)];
+    &[(Planted::ForgetFence, 29), (Planted::VoteTooSoon, 24), (Planted::ReadUncommitted, 84)];
 /// Seeds whose trace is compared with itself.
 const REPEATED_SEEDS: [u64; 3] = [1, 2, 3];
 
@@ -65,15 +65,9 @@ pub(crate) fn meta(has_time: bool) -> ExitCode {
     say(&format!("simulation: {} seeds give the same trace twice: {is_good}", REPEATED_SEEDS.len()));
     let wanted = Planted::ALL.iter().filter(|planted| has_time || QUICK.contains(planted));
     for planted in wanted {
-        match find(*planted) {
-            Some(ran) => {
-                say(&format!("simulation: planted {planted:?} found with {:?}: {:.200}", ran.job, ran.verdict()))
-            }
-            None => {
-                say(&format!("simulation: planted {planted:?} NOT found in {SEEDS_MAX} seeds"));
-                is_good = false;
-            }
-        }
+        let found = find(*planted);
+        is_good &= found.is_ok();
+        say(&format!("simulation: planted {planted:?} {}", found.unwrap_or_else(|missed| missed)));
     }
     if is_good { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
@@ -87,7 +81,8 @@ fn is_repeatable(seed: u64) -> bool {
     one == two && !one.is_empty()
 }
 
-fn find(planted: Planted) -> Option<Ran> {
+/// How it was found, or why not.
+fn find(planted: Planted) -> Result<String, String> {
     let mut found = None;
     let hints = HINTS.iter().filter(|(found, _)| *found == planted).map(|(_, seed)| *seed);
     run_all(hints.chain(1..=SEEDS_MAX).map(Job::Seed), Some(planted), |ran| {
@@ -96,5 +91,26 @@ fn find(planted: Planted) -> Option<Ran> {
         }
         found.is_none()
     });
-    found
+    judged(&found.ok_or_else(|| format!("NOT found in {SEEDS_MAX} seeds"))?)
+}
+
+/// A run that fails has found something only if it says what.
+fn judged(ran: &Ran) -> Result<String, String> {
+    match ran.verdict() {
+        Some(verdict) => Ok(format!("found with {:?}: {verdict:.200}", ran.job)),
+        None => Err(format!("NOT found: {:?} ended without a verdict:\n{}", ran.job, ran.text)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_run_that_only_dies_has_found_nothing() {
+        let failed = |text: &str| judged(&Ran { job: Job::Seed(1), is_good: false, text: text.to_owned() });
+        assert!(failed("").is_err());
+        assert!(failed("error: unexpected argument '--planted'").is_err());
+        assert_eq!(failed("started once violated: twice").unwrap(), "found with Seed(1): started once violated: twice");
+    }
 }

@@ -1,8 +1,9 @@
 //! One run: build the cluster, let the troubles loose while the client works, heal, wait
 //! until everything is complete, and judge.
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::panic::{AssertUnwindSafe, catch_unwind, set_hook, take_hook};
 use std::process::ExitCode;
+use std::sync::Once;
 use std::time::{Duration, UNIX_EPOCH};
 
 use base::{Mishap, Planted, Reached};
@@ -38,6 +39,7 @@ pub(crate) fn node_name(index: usize) -> String {
 
 pub(crate) fn one(case: &Case, quiet: bool) -> ExitCode {
     let record = Record::default();
+    name_panics();
     // The runtime of the simulation passes on whatever panics in a node.
     let verdict = catch_unwind(AssertUnwindSafe(|| simulate(case, &record)));
     let violations = match verdict {
@@ -69,6 +71,15 @@ pub(crate) fn one(case: &Case, quiet: bool) -> ExitCode {
         "counts: {leaders} leaders, {power_cuts} power cuts, {wiped} wiped disks, {acknowledged} acknowledged"
     ));
     if violations.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+/// Says the first panic as a verdict, and at once: a runtime that ends of it may abort the process.
+fn name_panics() {
+    let (report, first) = (take_hook(), Once::new());
+    set_hook(Box::new(move |panic| {
+        report(panic);
+        first.call_once(|| say(&format!("no panics violated: {}", panic.payload_as_str().unwrap_or("see above"))));
+    }));
 }
 
 fn simulate(case: &Case, record: &Record) -> Result<(), String> {

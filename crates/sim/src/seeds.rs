@@ -63,10 +63,11 @@ impl Ran {
         self.text.lines().rev().find_map(|line| line.strip_prefix(word)).unwrap_or_default()
     }
 
-    /// The invariant that is violated. That something hangs says less than what is wrong.
-    pub(crate) fn verdict(&self) -> &str {
+    /// The invariant that is violated. That something hangs says less than what is wrong. None also
+    /// for a run that was killed, or could not begin.
+    pub(crate) fn verdict(&self) -> Option<&str> {
         let violations = self.text.lines().filter(|line| line.contains(" violated: "));
-        violations.min_by_key(|line| line.starts_with("liveness")).unwrap_or("no verdict")
+        violations.min_by_key(|line| line.starts_with("liveness"))
     }
 }
 

@@ -12,6 +12,9 @@ use crate::record::say;
 use crate::seeds::{Job, Ran, run};
 use crate::users;
 
+/// Stands for the invariant of a run that fails and names none.
+const NO_VERDICT: &str = "no verdict";
+
 pub(crate) fn shrink(seed: u64, planted: Option<Planted>) -> anyhow::Result<ExitCode> {
     let path = std::env::temp_dir().join(format!("sim-{}-{seed}.txt", std::process::id()));
     let shrunk = Shrinking { path: &path, planted }.shrink(seed);
@@ -56,7 +59,7 @@ impl Shrinking<'_> {
         let last = self.run(&case)?;
         say(&format!(
             "\nTo keep it as a test, put this into crates/sim/testdata/NAME.txt:\n\n# {:.300}\n{case}",
-            last.verdict()
+            last.verdict().unwrap_or(NO_VERDICT)
         ));
         Ok(ExitCode::FAILURE)
     }
@@ -76,7 +79,7 @@ fn within(case: &Case) -> Vec<crate::nemesis::Trouble> {
 
 /// What is violated, without the details.
 fn invariant(ran: &Ran) -> &str {
-    if ran.is_good { "" } else { ran.verdict().split(" violated: ").next().unwrap_or_default() }
+    if ran.is_good { "" } else { ran.verdict().unwrap_or(NO_VERDICT).split(" violated: ").next().unwrap_or_default() }
 }
 
 /// As few of `parts` as still fail: leaves out halves, then quarters, then single ones.
