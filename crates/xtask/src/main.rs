@@ -3,6 +3,7 @@
 //! `verify` is the gate and never writes to the tree; `fix` writes. A missing tool is
 //! installed or reported, never skipped in silence.
 
+mod background;
 mod bench;
 mod chaos;
 mod differential;

@@ -121,7 +121,7 @@ pub(crate) fn signal(name: &str, processes: &[u32]) -> Result<()> {
 }
 
 /// A process, and all that were started by it. Where there is no /proc, it alone.
-fn descendants(process: u32) -> Vec<u32> {
+pub(crate) fn descendants(process: u32) -> Vec<u32> {
     let all = std::fs::read_dir("/proc").into_iter().flatten().flatten();
     let all: Vec<u32> = all.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect();
     let mut found = vec![process];
@@ -134,7 +134,7 @@ fn descendants(process: u32) -> Vec<u32> {
 }
 
 /// None for a process that has ended.
-fn parent(process: u32) -> Option<u32> {
+pub(crate) fn parent(process: u32) -> Option<u32> {
     let status = std::fs::read_to_string(format!("/proc/{process}/status")).ok()?;
     let of = |name: &str| status.lines().find_map(|line| line.strip_prefix(name)).map(str::trim);
     of("PPid:")?.parse().ok().filter(|_| !of("State:").is_some_and(|state| state.starts_with('Z')))

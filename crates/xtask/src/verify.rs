@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 
+use crate::background::Background;
 use crate::{e2e, pgo, shell, tidy};
 
 /// How many seeds the gate simulates that are always the same.
@@ -38,11 +39,16 @@ pub(crate) fn verify() -> Result<()> {
             .env("RUSTDOCFLAGS", "-D warnings --cfg tokio_unstable"),
     )?;
     step("simulation");
-    sim(None, Some(GATE_SEEDS), None, &[])?;
     sim(None, None, None, &[format!("--fresh={FRESH_SECONDS}")])?;
-    sim(None, None, None, &["--meta".to_owned()])?;
-    step("end to end");
+    // What a seed does depends on no clock, and real servers and clients wait for much of their time.
+    let simulator = shell::tested("sim")?;
+    let seeds = Background::start(&simulator, &["--seeds", &GATE_SEEDS.to_string()])?;
+    let meta = Background::start(&simulator, &["--meta"])?;
+    step("end to end, while the simulation goes on");
     e2e::e2e(&[], None, None)?;
+    step("the rest of the simulation");
+    seeds.finish()?;
+    meta.finish()?;
     step("what is shipped");
     match e2e::ops::hindrance() {
         Some(reason) => shell::say(&format!("SKIPPED: {reason}")),
