@@ -36,7 +36,17 @@ pub(crate) fn target() -> PathBuf {
 /// The libraries are those that the tests were built with, so a release is not compiled for it.
 pub(crate) fn tested(program: &str) -> Result<PathBuf> {
     let mut build = cargo_command();
-    build.args(["build", "--workspace", "--exclude", "xtask", "--bins"]).env("CARGO_PROFILE_DEV_OPT_LEVEL", "1");
+    // All of them each time, and of the whole workspace: else the libraries would get other features.
+    build.args(["build", "--workspace", "--exclude", "xtask", "--bin", "perpetuo", "--bin", "floor", "--bin", "sim"]);
+    build.env("CARGO_PROFILE_DEV_OPT_LEVEL", "1");
+    // In many units a crate costs 1.7 times the CPU: each optimizes its own copy of what is generic, and then all
+    // are optimized again together. The simulator is compiled last and alone, so it needs them to use every core.
+    for entry in std::fs::read_dir(root().join("crates"))? {
+        let name = entry?.file_name();
+        if name != "sim" {
+            build.arg(format!("--config=profile.dev.package.{}.codegen-units=1", name.display()));
+        }
+    }
     run(&mut build)?;
     Ok(target().join("debug").join(program))
 }

@@ -46,14 +46,14 @@ pub(crate) fn verify() -> Result<()> {
     let meta = Background::start(&simulator, &["--meta"])?;
     step("end to end, while the simulation goes on");
     e2e::e2e(&[], None, None)?;
-    step("the rest of the simulation");
-    seeds.finish()?;
-    meta.finish()?;
     step("what is shipped");
     match e2e::ops::hindrance() {
         Some(reason) => shell::say(&format!("SKIPPED: {reason}")),
         None => e2e::e2e(&["ops".to_owned()], None, None)?,
     }
+    step("the rest of the simulation");
+    seeds.finish()?;
+    meta.finish()?;
     shell::say(&format!("\nverify: all checks passed in {begun}"));
     Ok(())
 }
