@@ -17,6 +17,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use crate::candidacy::Candidacy;
 use crate::clock::Clock;
 use crate::copy::Pace;
 use crate::gather::Gatherer;
@@ -30,7 +31,7 @@ use crate::role::watch_role;
 use crate::runtime::with_seed;
 use crate::sleep::{self, Sleeper};
 use crate::tenure::Office;
-use crate::types::{Raft, SnapshotMeta, TypeConfig};
+use crate::types::{Membership, Raft, SnapshotMeta, TypeConfig};
 use crate::{Group, RaftHandler, ReplicaId, Role, Transport, quorum};
 
 /// Timing and sizes of Raft. Defaults are those of `raft.md` section 2.
@@ -90,9 +91,6 @@ const MACHINE_QUEUE: u64 = 1024;
 const APPEND_ENTRIES_MAX: u64 = 256;
 /// Openraft's wait before it tries an unreachable follower again.
 const BACKOFF: &str = "200ms";
-/// How often the first voter of a new group asks whether the others are there.
-const BOOTSTRAP_INTERVAL: Duration = Duration::from_millis(25);
-const BOOTSTRAP_INTERVAL_MAX: Duration = Duration::from_millis(800);
 
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum HostError {
@@ -326,6 +324,11 @@ impl Inner {
         let is_new = log.is_pristine() && store.record().log_id.is_none();
         let started = Instant::now();
         let replica = ReplicaId { node: self.node, generation: self.generation(start.group)? };
+        // Who comes later is not in the list, and founds nothing.
+        let rank = start.voters.iter().position(|voter| *voter == replica.to_raft());
+        if rank.is_some() && log.is_unbegun() && store.record().log_id.is_none() {
+            log.begin(Membership::new(vec![start.voters.clone()], start.voters)?);
+        }
         let network = Network {
             transport: self.transport.clone(),
             gatherer: self.gatherer.clone(),
@@ -337,21 +340,18 @@ impl Inner {
             append_timeout: self.config.election_timeout_max,
             copy_chunk_bytes: self.config.copy_chunk_bytes,
         };
-        let config = Arc::new(self.raft_config(start.group, is_new)?);
+        let config = Arc::new(self.raft_config(start.group)?);
         let ended = CancellationToken::new();
         let machine = Machine::new(store.clone(), ended.clone().drop_guard());
         let clock = Arc::new(Clock::new());
         let raft = Raft::new(replica.to_raft(), config, network, log.clone(), machine);
         let raft = Box::pin(with_seed(self.entropy.next_u64(), Arc::clone(&clock).scope(raft))).await?;
         let sleeper = Sleeper::new(raft.clone(), clock, self.config.election_timeout_max);
-        let stored = stored_voters(&raft).await?;
-        // Who comes later founds nothing.
-        let founders = if replica.generation == 0 { start.voters } else { BTreeSet::new() };
-        let voters = if stored.is_empty() { &founders } else { &stored };
-        let is_single = voters.len() == 1 && voters.contains(&replica.to_raft());
+        let membership = stored_membership(&raft).await?;
+        let is_single = membership.voter_ids().eq([replica.to_raft()]);
         let hold_until = (!is_new && !is_single).then(|| started + self.hold_down());
-        if is_single {
-            // Nobody can time out: without ticks an idle group costs nothing.
+        if is_single && membership.learner_ids().next().is_none() {
+            // Nobody times out or wants a heartbeat: without ticks an idle group costs nothing.
             raft.runtime_config().tick(false);
         }
 
@@ -362,14 +362,10 @@ impl Inner {
         let dismissed = Arc::new(AtomicBool::new(false));
         let watched = (raft.metrics(), dismissed.clone());
         self.spawn(notice_stop(Arc::downgrade(self), start.group, watched, role.clone()));
-        if let Some(until) = hold_until {
-            let raft = raft.clone();
-            self.spawn(async move {
-                tokio::time::sleep_until(until).await;
-                raft.runtime_config().elect(true);
-            });
+        self.spawn(self.candidacy(hold_until, rank.filter(|_| !is_single)).run(raft.clone(), role.clone()));
+        if is_single {
+            raft.trigger().elect(false).await?;
         }
-        self.begin(&raft, founders, is_single, role.clone()).await?;
 
         let timing = Timing {
             // Raft takes an answer for one to the newest request that ends with the same entry. A follower
@@ -414,32 +410,19 @@ impl Inner {
         self.config.election_timeout_max * 4 / 3
     }
 
-    /// Initialises a new group, and elects at once where nobody else has to agree.
-    async fn begin(
-        &self,
-        raft: &Raft,
-        voters: BTreeSet<u64>,
-        is_single: bool,
-        role: watch::Receiver<Role>,
-    ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
-        let initialized = raft.is_initialized().await?;
-        if is_single {
-            if initialized {
-                raft.trigger().elect(false).await?;
-            } else {
-                raft.initialize(voters).await?;
+    /// `rank` is the replica's place among the founders, if the group is being founded.
+    fn candidacy(&self, hold_until: Option<Instant>, rank: Option<usize>) -> Candidacy {
+        match (hold_until, rank) {
+            (Some(until), _) => Candidacy::HeldUntil(until),
+            (None, Some(rank)) => {
+                let turn = u32::try_from(rank).unwrap_or(u32::MAX);
+                Candidacy::Founder { patience: self.config.election_timeout_max * 2 * turn }
             }
-        } else if !initialized
-            && let Some(rank) = voters.iter().position(|voter| *voter == ReplicaId::founding(self.node).to_raft())
-        {
-            let turn = u32::try_from(rank).unwrap_or(u32::MAX);
-            let patience = self.config.election_timeout_max * 2 * turn;
-            self.spawn(bootstrap(raft.clone(), voters, patience, role));
+            (None, None) => Candidacy::Free,
         }
-        Ok(())
     }
 
-    fn raft_config(&self, group: GroupId, is_new: bool) -> Result<openraft::Config, openraft::ConfigError> {
+    fn raft_config(&self, group: GroupId) -> Result<openraft::Config, openraft::ConfigError> {
         let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
         let config = &self.config;
         openraft::Config {
@@ -456,8 +439,8 @@ impl Inner {
             api_channel_size: Some(CORE_QUEUE),
             notification_channel_size: Some(CORE_QUEUE),
             state_machine_channel_size: Some(MACHINE_QUEUE),
-            // Until the hold-down is over.
-            enable_elect: is_new,
+            // Until its `Candidacy` says so.
+            enable_elect: false,
             enable_pre_vote: Some(true),
             // A restarted leader must win a new term: sequence numbers start anew with it.
             enable_leader_restore: Some(false),
@@ -543,17 +526,13 @@ impl Directory for Arc<Inner> {
     }
 }
 
-/// Who votes, as far as the log says.
-async fn stored_voters(raft: &Raft) -> Result<BTreeSet<u64>, openraft::errors::Fatal<TypeConfig>> {
-    let read = raft.with_raft_state(|state| {
-        let membership = state.membership_state.effective();
-        (membership.voter_ids().collect(), membership.membership().get_joint_config().len() > 1)
-    });
-    let (voters, is_joint) = read.await?;
-    if is_joint {
+/// Who is of the group, as far as the log says.
+async fn stored_membership(raft: &Raft) -> Result<Membership, openraft::errors::Fatal<TypeConfig>> {
+    let membership = raft.with_raft_state(|state| state.membership_state.effective().membership().clone()).await?;
+    if membership.get_joint_config().len() > 1 {
         Reached::StartedInJointMembership.note();
     }
-    Ok(voters)
+    Ok(membership)
 }
 
 /// A group that stopped by itself could not go on.
@@ -590,42 +569,5 @@ async fn checkpoint_periodically(host: Weak<Inner>) {
         if host.is_checkpoint_due() {
             host.checkpoint().await;
         }
-    }
-}
-
-/// Gives a new group its first membership. Every voter holds the same list, so the first
-/// log entry is the same whoever writes it; but the first of the list goes ahead, so that
-/// not all of them campaign at once. The others only step in when it does not show up.
-async fn bootstrap(raft: Raft, voters: BTreeSet<u64>, patience: Duration, mut role: watch::Receiver<Role>) {
-    if !patience.is_zero() {
-        tokio::time::sleep(patience).await;
-    }
-    match raft.is_initialized().await {
-        Ok(false) => {}
-        Ok(true) | Err(_) => return,
-    }
-    if let Err(error) = raft.initialize(voters).await {
-        // Lost the race against the first append of a leader.
-        tracing::info!(%error, "the group is initialised already");
-        return;
-    }
-    // The other voters may start a moment later than this one. Asking costs nothing: no
-    // term is begun unless a quorum answers.
-    let mut interval = BOOTSTRAP_INTERVAL;
-    while tokio::time::timeout(interval, role.wait_for(has_leader)).await.is_err() {
-        let has_stopped = *role.borrow() == Role::Stopped;
-        if has_stopped || raft.trigger().elect(true).await.is_err() {
-            return;
-        }
-        // Asking again ends the vote in progress, which on a slow disk takes longer.
-        interval = (interval * 2).min(BOOTSTRAP_INTERVAL_MAX);
-    }
-}
-
-fn has_leader(role: &Role) -> bool {
-    match role {
-        Role::Leader { .. } => true,
-        Role::Follower { leader, .. } | Role::Learner { leader, .. } => leader.is_some(),
-        Role::Candidate { .. } | Role::Stopped => false,
     }
 }

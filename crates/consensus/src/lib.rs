@@ -6,6 +6,7 @@
 //!
 //! **Invariant:** knows no sockets (the [`Transport`] seam) and nothing of workflows.
 
+mod candidacy;
 mod clock;
 mod codec;
 mod copy;

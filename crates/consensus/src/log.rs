@@ -20,7 +20,7 @@ use tokio::sync::oneshot;
 
 use crate::codec::{self, DecodeError, proto};
 use crate::copy::Copies;
-use crate::types::{Entry, LogId, TypeConfig, Vote};
+use crate::types::{Entry, LogId, Membership, Payload, TypeConfig, Vote, log_id};
 
 /// How much of the log is read at once to be applied.
 const APPLY_READ_BYTES: usize = 4 << 20;
@@ -42,9 +42,21 @@ impl Log {
 
     /// Whether nothing was ever written here: no vote, no entry, nothing purged.
     pub(crate) fn is_pristine(&self) -> bool {
-        self.wal.bounds().is_none()
-            && self.wal.meta(MetaKey::Vote).is_none()
-            && self.wal.meta(MetaKey::Purged).is_none()
+        self.is_unbegun() && self.wal.meta(MetaKey::Vote).is_none()
+    }
+
+    /// Whether it never had an entry.
+    pub(crate) fn is_unbegun(&self) -> bool {
+        self.wal.bounds().is_none() && self.wal.meta(MetaKey::Purged).is_none()
+    }
+
+    /// Writes the first entry, which is the same at all founders. Each does so before its Raft starts: openraft's
+    /// own `initialize` is refused to who has voted, and who knows no voters never campaigns.
+    ///
+    /// Nobody waits for the sync. Whatever the replica promises is behind it in the queue, and fails with it.
+    pub(crate) fn begin(&self, founders: Membership) {
+        let entry = Entry::new(log_id(0, 0), Payload::Membership(founders));
+        self.wal.append(vec![codec::encode_entry(entry)], Box::new(drop));
     }
 
     /// The last entry that was purged.

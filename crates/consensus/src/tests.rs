@@ -3,6 +3,7 @@
 mod chaos;
 mod cluster;
 mod determinism;
+mod founding;
 mod harness;
 mod lease;
 mod moves;

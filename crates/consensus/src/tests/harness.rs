@@ -29,6 +29,8 @@ pub(super) const PATIENCE: Duration = Duration::from_secs(60);
 pub(super) struct Net {
     handlers: Mutex<BTreeMap<NodeId, Arc<dyn RaftHandler>>>,
     cut: Mutex<BTreeSet<(NodeId, NodeId)>>,
+    /// How many more requests of a node arrive, where that is limited.
+    left: Mutex<BTreeMap<NodeId, u32>>,
     /// How many requests were sent for each group, and their bytes.
     sent: Mutex<BTreeMap<GroupId, (u64, u64)>>,
 }
@@ -40,6 +42,20 @@ impl Net {
 
     pub(super) fn cut(&self, from: u64, to: u64) {
         self.cut.lock().unwrap().insert((NodeId(from), NodeId(to)));
+    }
+
+    /// Of what the node asks from now on, only so many requests arrive.
+    pub(super) fn silence_after(&self, node: u64, requests: u32) {
+        self.left.lock().unwrap().insert(NodeId(node), requests);
+    }
+
+    /// Counts a request that is sent.
+    fn is_silenced(&self, from: NodeId) -> bool {
+        self.left.lock().unwrap().get_mut(&from).is_some_and(|left| {
+            let is_spent = *left == 0;
+            *left = left.saturating_sub(1);
+            is_spent
+        })
     }
 
     pub(super) fn isolate(&self, node: u64, others: &[u64]) {
@@ -59,6 +75,7 @@ impl Net {
 
     pub(super) fn heal(&self) {
         self.cut.lock().unwrap().clear();
+        self.left.lock().unwrap().clear();
     }
 }
 
@@ -82,7 +99,7 @@ impl Transport for Link {
             (*count, *bytes) = (*count + 1, *bytes + request.len() as u64);
         }
         let lost = || TransportError::Timeout("lost".to_owned());
-        if net.is_cut(from, node) {
+        if net.is_silenced(from) || net.is_cut(from, node) {
             return Box::pin(async move {
                 tokio::time::sleep(deadline).await;
                 Err(lost())

@@ -11,7 +11,7 @@ use storage::{Kv, Scan};
 
 use super::harness::*;
 use crate::codec::proto;
-use crate::{Former, Group, Local, ProposeError, ReplicaId, TransportError};
+use crate::{Config, Former, Group, Local, ProposeError, ReplicaId, TransportError};
 
 fn replica(node: u64, generation: u32) -> ReplicaId {
     ReplicaId { node: NodeId(node), generation }
@@ -28,6 +28,11 @@ async fn write(group: &Group, term: Term, seqs: std::ops::Range<u64>) -> u64 {
 /// Adds a replica that runs and makes `voters` of the group.
 async fn change(group: &Group, term: Term, new: ReplicaId, voters: &[ReplicaId]) {
     group.add_learner(term, new).await.unwrap();
+    promote(group, term, new, voters).await;
+}
+
+/// The same for one that follows already.
+async fn promote(group: &Group, term: Term, new: ReplicaId, voters: &[ReplicaId]) {
     let caught_up = async {
         while !group.is_caught_up(new) {
             tokio::time::sleep(Duration::from_millis(10)).await;
@@ -163,4 +168,40 @@ async fn half_a_replica_is_none() {
         }
     }
     assert!(deleted > 1, "some crashes came in the middle");
+}
+
+#[tokio::test(start_paused = true)]
+async fn who_was_alone_at_a_restart_campaigns_like_any_other_later() {
+    let mut cluster = Cluster::start(1, config()).await;
+    cluster.leader().await;
+    cluster.crash(1).await;
+    cluster.restart(1).await;
+    let (_, term) = cluster.leader().await;
+    let all = [replica(1, 0), replica(2, 1), replica(3, 2)];
+    for last in [1, 2] {
+        cluster.add(all[last]).await.unwrap();
+        change(&cluster.group(1), term, all[last], &all[..=last]).await;
+    }
+    cluster.group(1).transfer_leader(NodeId(2)).await.unwrap();
+    let (_, term) = cluster.leader_among(&[2], term).await;
+    // The third misses an entry, so that only the first can follow the second.
+    cluster.net.cut(2, 3);
+    write(&cluster.group(2), term, 1..2).await;
+    cluster.crash(2).await;
+    cluster.leader_among(&[1], term).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_idle_group_of_one_goes_on_growing_after_a_restart() {
+    let mut cluster = Cluster::start(1, Config { sleep_after: None, ..config() }).await;
+    let (_, term) = cluster.leader().await;
+    let new = replica(2, 1);
+    cluster.add(new).await.unwrap();
+    cluster.group(1).add_learner(term, new).await.unwrap();
+    cluster.crash(1).await;
+    cluster.restart(1).await;
+    let (_, term) = cluster.leader_among(&[1], term).await;
+    // What the learner said to the first entry of the term is too old by then.
+    tokio::time::sleep(cluster.config.election_timeout_max).await;
+    promote(&cluster.group(1), term, new, &[replica(1, 0), new]).await;
 }
