@@ -139,8 +139,15 @@ async fn a_wait_stays_with_its_run_when_the_leader_dies() {
 
 #[tokio::test]
 async fn a_node_that_leaves_hands_everything_over_first() {
-    let mut cluster = Cluster::start(3).await;
+    // No lease ends within the test, so that a new leader is one to whom the old one has handed over.
+    let mut cluster = Cluster::new(3);
+    cluster.consensus.election_timeout_min = Duration::from_mins(10);
+    cluster.consensus.election_timeout_max = Duration::from_mins(11);
+    let mut cluster = cluster.started().await;
     cluster.everyone_sees(&[1, 2, 3]).await;
+    for node in cluster.nodes.values() {
+        node.node.settled().await;
+    }
     let leaver = cluster.leader(ShardId(1)).await;
     let asked = leaver % 3 + 1;
     cluster.at(leaver).node.drain();

@@ -236,6 +236,7 @@ pub(crate) struct Cluster {
     /// By how much the clocks of nodes are late.
     pub(crate) clocks: BTreeMap<u64, Duration>,
     pub(crate) replication: Replication,
+    pub(crate) consensus: consensus::Config,
     starts: AtomicU64,
 }
 
@@ -272,6 +273,7 @@ impl Cluster {
             balance_interval: None,
             clocks,
             replication: Replication::default(),
+            consensus: consensus::Config::default(),
             starts,
         }
     }
@@ -292,7 +294,7 @@ impl Cluster {
             founding: None,
             listen: None,
             shards: SHARDS,
-            consensus: consensus::Config::default(),
+            consensus: self.consensus.clone(),
             namespaces: vec!["default".to_owned()],
             namespace_retention: Duration::from_secs(3600),
             clock_skew_max: Duration::from_millis(500),
