@@ -38,13 +38,14 @@ pub(crate) fn tested(program: &str) -> Result<PathBuf> {
     let mut build = cargo_command();
     // All of them each time, and of the whole workspace: else the libraries would get other features.
     build.args(["build", "--workspace", "--exclude", "xtask", "--bin", "perpetuo", "--bin", "floor", "--bin", "sim"]);
-    build.env("CARGO_PROFILE_DEV_OPT_LEVEL", "1");
-    // In many units a crate costs 1.7 times the CPU: each optimizes its own copy of what is generic, and then all
-    // are optimized again together. The simulator is compiled last and alone, so it needs them to use every core.
     for entry in std::fs::read_dir(root().join("crates"))? {
         let name = entry?.file_name();
+        let setting = |setting: &str| format!("--config=profile.dev.package.{}.{setting}", name.display());
+        build.arg(setting("opt-level=1"));
+        // In many units a crate costs 1.7 times the CPU: each optimizes its own copy of what is generic, and then all
+        // are optimized again together. The simulator is compiled last and alone, so it needs them to use every core.
         if name != "sim" {
-            build.arg(format!("--config=profile.dev.package.{}.codegen-units=1", name.display()));
+            build.arg(setting("codegen-units=1"));
         }
     }
     run(&mut build)?;

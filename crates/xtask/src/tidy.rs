@@ -86,6 +86,7 @@ const README_LINES_MAX: usize = 150;
 pub(crate) fn tidy() -> Result<()> {
     let mut problems = Vec::new();
     imports(&mut problems)?;
+    profiles(&mut problems)?;
     lengths(&mut problems)?;
     formats::check(&mut problems)?;
     if problems.is_empty() {
@@ -96,6 +97,18 @@ pub(crate) fn tidy() -> Result<()> {
         shell::say(&format!("tidy: {problem}"));
     }
     bail!("tidy found {} problems", problems.len())
+}
+
+/// A crate that the manifest does not name would be optimized like a library, after every change.
+fn profiles(problems: &mut Vec<String>) -> Result<()> {
+    let manifest = fs::read_to_string(shell::root().join("Cargo.toml"))?;
+    for (name, _) in IMPORTS {
+        let wanted = format!("{name}.opt-level = 0");
+        if !manifest.lines().any(|line| line == wanted) {
+            problems.push(format!("Cargo.toml lacks `{wanted}` under [profile.dev.package]"));
+        }
+    }
+    Ok(())
 }
 
 fn imports(problems: &mut Vec<String>) -> Result<()> {
