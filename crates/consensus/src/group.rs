@@ -275,11 +275,15 @@ impl Group {
     }
 
     /// Asks Raft to hand leadership to `target`, if that node is caught up. Resolves when
-    /// this node leads no longer.
+    /// this node leads no longer, or at once if it is the target itself.
     pub async fn transfer_leader(&self, target: NodeId) -> Result<(), ProposeError> {
         let Role::Leader { term, .. } = *self.shared.role.borrow() else {
             return Err(ProposeError::NotLeader(Term::default(), None));
         };
+        if target == self.id().node {
+            // Raft would refuse writes until the next term, which a single voter never begins.
+            return Ok(());
+        }
         let _awake = self.shared.sleeper.hold();
         // A transfer cannot be taken back: were the target dead, the group would do
         // nothing until somebody else is elected.

@@ -292,6 +292,17 @@ async fn an_abandoned_term_can_be_resumed() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_hand_over_to_the_leader_itself_changes_nothing() {
+    for nodes in [1, 3] {
+        let cluster = Cluster::start(nodes, config()).await;
+        let (leader, term) = cluster.leader().await;
+        let group = cluster.group(leader);
+        group.transfer_leader(base::NodeId(leader)).await.unwrap();
+        timeout(PATIENCE, group.propose(proposal(term, 1, put("key", "value")))).await.unwrap().unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn leadership_moves_on_request() {
     let cluster = Cluster::start(3, config()).await;
     let (leader, term) = cluster.leader().await;
