@@ -6,6 +6,7 @@ mod determinism;
 mod founding;
 mod harness;
 mod lease;
+mod majority;
 mod moves;
 mod recover;
 mod single;
