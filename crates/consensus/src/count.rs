@@ -5,11 +5,11 @@ use metrics::Held;
 use storage::GroupId;
 use tokio::time::Instant;
 
+use crate::types::METADATA;
 use crate::{ProposeError, Proposed, Role};
 
-/// Group 0 is the metadata group, all others are shards.
 pub(crate) const fn kind(group: GroupId) -> &'static str {
-    if group == 0 { "metadata" } else { "shard" }
+    if group == METADATA { "metadata" } else { "shard" }
 }
 
 /// A proposal without an outcome.

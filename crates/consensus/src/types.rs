@@ -13,6 +13,9 @@ use crate::machine::Machine;
 use crate::runtime::Runtime;
 use crate::snapshot::SnapshotData;
 
+/// The group that is no shard. Each node reads its own copy of that one.
+pub(crate) const METADATA: storage::GroupId = 0;
+
 #[derive(Debug, Clone, Copy, Default, Eq, PartialEq, Ord, PartialOrd)]
 pub(crate) struct TypeConfig;
 
