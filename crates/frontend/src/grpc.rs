@@ -177,6 +177,8 @@ where
     }
 }
 
+/// Not inlined, like [`compress`]: it has some 50 KB on the stack, each page of which every call would touch.
+#[inline(never)]
 fn decompress(message: &[u8], bytes_max: usize) -> Result<Bytes, Status> {
     let mut bytes = Vec::new();
     // One byte more than allowed tells "too large" from "exactly as large as allowed".
@@ -194,6 +196,7 @@ fn decompress(message: &[u8], bytes_max: usize) -> Result<Bytes, Status> {
     Ok(bytes.into())
 }
 
+#[inline(never)]
 fn compress(message: &[u8]) -> Result<Bytes, Status> {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
     let written = encoder.write_all(message).and_then(|()| encoder.finish());
