@@ -52,6 +52,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         // A request is as large as the largest kind of request.
         .boxed(".perpetuo.internal.v1.Frame.body.history")
         .boxed(".perpetuo.internal.v1.Frame.body.matching")
+        .boxed(".perpetuo.internal.v1.Frame.body.visibility")
+        .boxed(".perpetuo.internal.v1.Frame.body.hello")
+        .boxed(".perpetuo.internal.v1.Frame.body.join")
         .boxed(".perpetuo.internal.v1.HistoryRequest.request.start")
         .boxed(".perpetuo.internal.v1.HistoryRequest.request.signal_with_start")
         .boxed(".perpetuo.internal.v1.HistoryRequest.request.update_with_start")

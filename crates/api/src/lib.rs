@@ -15,6 +15,8 @@ pub mod internal {
     include!(concat!(env!("OUT_DIR"), "/perpetuo.internal.v1.rs"));
 }
 
+const _: () = assert!(size_of::<internal::frame::Body>() <= 128, "it is moved often: box large kinds in `build.rs`");
+
 pub use error::Error;
 pub use method::{DESCRIPTORS, HTTP_RULES, HttpRule, METHODS, Method, OPENAPI_V2_GZIP, OPENAPI_V3_GZIP};
 pub use raw::Raw;

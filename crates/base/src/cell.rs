@@ -57,21 +57,25 @@ impl CellRange {
 /// The cell of everything addressed by this business id in this namespace.
 #[must_use]
 pub fn cell_of(namespace_id: &str, business_id: &str) -> Cell {
-    const JOINED_BYTES_MAX: usize = 192;
     // The length keeps ("a", "bc") and ("ab", "c") apart.
-    let parts = [&(namespace_id.len() as u64).to_be_bytes(), namespace_id.as_bytes(), business_id.as_bytes()];
-    // Setting up a hash of several parts costs more than joining them.
-    let hash = if parts.iter().map(|part| part.len()).sum::<usize>() <= JOINED_BYTES_MAX {
-        let (mut joined, mut length) = ([0; JOINED_BYTES_MAX], 0);
-        for part in parts {
-            joined[length..length + part.len()].copy_from_slice(part);
-            length += part.len();
-        }
-        xxh3_64(&joined[..length])
-    } else {
-        xxh3_64(&parts.concat())
-    };
+    let length = (namespace_id.len() as u64).to_be_bytes();
+    let hash = placement_hash([&length, namespace_id.as_bytes(), business_id.as_bytes()]);
     Cell(u16::try_from(hash >> 52).expect("12 bits fit"))
+}
+
+/// XXH3 of the parts, one behind the other. Setting up a hash of several parts costs more than joining them.
+#[must_use]
+pub fn placement_hash<const N: usize>(parts: [&[u8]; N]) -> u64 {
+    const JOINED_BYTES_MAX: usize = 192;
+    if parts.iter().map(|part| part.len()).sum::<usize>() > JOINED_BYTES_MAX {
+        return xxh3_64(&parts.concat());
+    }
+    let (mut joined, mut length) = ([0; JOINED_BYTES_MAX], 0);
+    for part in parts {
+        joined[length..length + part.len()].copy_from_slice(part);
+        length += part.len();
+    }
+    xxh3_64(&joined[..length])
 }
 
 #[cfg(test)]

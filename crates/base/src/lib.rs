@@ -18,7 +18,7 @@ mod search_attribute;
 mod time;
 
 pub use batch::{BATCH_DIVISION, BATCH_TYPE_FIELD, BATCH_TYPES};
-pub use cell::{CELLS, Cell, CellRange, cell_of};
+pub use cell::{CELLS, Cell, CellRange, cell_of, placement_hash};
 pub use entropy::{Entropy, SeededEntropy, SystemEntropy};
 pub use ids::{NamespaceId, NodeId, RunId, ShardId, Term, WorkflowId};
 pub use mishap::Mishap;

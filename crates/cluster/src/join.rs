@@ -198,7 +198,7 @@ pub(crate) enum Answer {
 }
 
 pub(crate) async fn knock(net: &dyn Net, address: &str, request: &JoinRequest) -> Answer {
-    match timeout(JOIN_TIMEOUT * 2, ask(net, address, Body::Join(request.clone()))).await {
+    match timeout(JOIN_TIMEOUT * 2, ask(net, address, Body::Join(Box::new(request.clone())))).await {
         Ok(Ok(Body::Joined(joined))) if joined.roster.is_some() => Answer::Joined(joined),
         Ok(Ok(Body::Waiting(waiting))) => Answer::Waiting(waiting),
         Ok(Ok(Body::Error(error))) => match Error::from(error) {

@@ -5,8 +5,8 @@ pub(crate) mod plan;
 pub(crate) mod record;
 
 use api::internal::PartitionKey;
-use base::{Cell, CellRange, NodeId, ShardId};
-use xxhash_rust::xxh3::{Xxh3, xxh3_64_with_seed};
+use base::{Cell, CellRange, NodeId, ShardId, placement_hash};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// The cells of every history shard; shard ids count from 1, 0 is the metadata group.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -62,15 +62,16 @@ fn score(key: u64, node: NodeId) -> u64 {
 
 fn hash(partition: &PartitionKey) -> u64 {
     let PartitionKey { namespace_id, task_queue, kind, partition, sticky } = partition;
-    let mut hash = Xxh3::new();
-    for text in [namespace_id, task_queue] {
-        hash.update(&(text.len() as u64).to_be_bytes());
-        hash.update(text.as_bytes());
-    }
-    hash.update(&kind.to_be_bytes());
-    hash.update(&partition.to_be_bytes());
-    hash.update(&[u8::from(*sticky)]);
-    hash.digest()
+    let length = |text: &str| (text.len() as u64).to_be_bytes();
+    placement_hash([
+        &length(namespace_id),
+        namespace_id.as_bytes(),
+        &length(task_queue),
+        task_queue.as_bytes(),
+        &kind.to_be_bytes(),
+        &partition.to_be_bytes(),
+        &[u8::from(*sticky)],
+    ])
 }
 
 #[cfg(test)]
@@ -104,6 +105,14 @@ mod tests {
         }
         assert!(owned.iter().all(|&count| count > 70), "{owned:?}");
         assert_eq!(owner(&partition(0), &[]), None);
+    }
+
+    /// Nodes of two versions must find the same owner: never edit the numbers.
+    #[test]
+    fn the_hash_of_a_partition_is_fixed() {
+        let key =
+            |task_queue| PartitionKey { namespace_id: "ns".into(), task_queue, kind: 1, partition: 2, sticky: true };
+        assert_eq!([5, 300].map(|bytes| hash(&key("q".repeat(bytes)))), [0x4386_f1e7_195d_f384, 0xc309_e4d7_9c5d_233c]);
     }
 
     #[test]

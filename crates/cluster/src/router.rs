@@ -109,7 +109,7 @@ impl Router {
             self.inner.services.start(body, deadline).await
         } else {
             match outcome(self.call(node, body, deadline).await.0) {
-                Outcome::Answer(answer) => *answer,
+                Outcome::Answer(answer) => answer,
                 Outcome::NotDone { .. } => Err(unavailable("it cannot be reached")),
                 Outcome::Lost(reason) => Err(unavailable(reason)),
             }
@@ -212,7 +212,7 @@ impl Router {
             let (result, kept) = peers.call(node, body, deadline).await;
             body = kept;
             match outcome(result) {
-                Outcome::Answer(answer) => return matching_answer(*answer),
+                Outcome::Answer(answer) => return matching_answer(answer),
                 Outcome::Lost(reason) => return Err(unavailable(reason)),
                 Outcome::NotDone { .. } => waits.wait(&mut self.membership_version()).await?,
             }
@@ -327,7 +327,7 @@ impl Router {
             let (result, kept) = peers.call(node, body, deadline).await;
             body = kept;
             match outcome(result) {
-                Outcome::Answer(answer) => return matching_answer(*answer),
+                Outcome::Answer(answer) => return matching_answer(answer),
                 Outcome::Lost(reason) if repeat == Repeat::Never => return Err(unavailable(reason)),
                 Outcome::Lost(_) | Outcome::NotDone { .. } => waits.wait(&mut self.membership_version()).await?,
             }
@@ -377,7 +377,7 @@ impl Router {
                     match outcome(result) {
                         Outcome::Answer(answer) => {
                             elsewhere.note(shard, Some(node));
-                            return repeat.told(lost, *answer);
+                            return repeat.told(lost, answer);
                         }
                         Outcome::Lost(reason) if repeat == Repeat::Never => return Err(unavailable(reason)),
                         Outcome::Lost(reason) => {
@@ -429,7 +429,7 @@ fn target(role: Role, this: NodeId) -> Target {
 }
 
 enum Outcome {
-    Answer(Box<Result<Body, Error>>),
+    Answer(Result<Body, Error>),
     /// Surely not executed.
     NotDone {
         hint: Option<NodeId>,
@@ -442,13 +442,11 @@ fn outcome(result: Result<Body, CallFailure>) -> Outcome {
     match result {
         Ok(Body::Error(error)) => match Error::from(error) {
             Error::NotLeader { hint } => Outcome::NotDone { hint },
-            error => Outcome::Answer(Box::new(Err(error))),
+            error => Outcome::Answer(Err(error)),
         },
-        Ok(answer) => Outcome::Answer(Box::new(Ok(answer))),
+        Ok(answer) => Outcome::Answer(Ok(answer)),
         Err(CallFailure::NotSent(_)) => Outcome::NotDone { hint: None },
-        Err(failure @ CallFailure::TooLarge) => {
-            Outcome::Answer(Box::new(Err(Error::InvalidArgument(failure.to_string()))))
-        }
+        Err(failure @ CallFailure::TooLarge) => Outcome::Answer(Err(Error::InvalidArgument(failure.to_string()))),
         Err(CallFailure::Lost(reason)) => Outcome::Lost(reason),
     }
 }

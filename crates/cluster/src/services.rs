@@ -86,7 +86,7 @@ impl Services {
             },
             Body::Visibility(request) => match self.visibility.get() {
                 Some(service) => {
-                    Box::pin(async move { service.call(request, deadline).await.map(Body::VisibilityResponse) })
+                    Box::pin(async move { service.call(*request, deadline).await.map(Body::VisibilityResponse) })
                 }
                 None => not_yet(),
             },

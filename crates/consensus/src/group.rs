@@ -316,6 +316,12 @@ impl Group {
         self.shared.store.applied.borrow().membership.nodes().map(|(id, ())| replica::node(*id)).collect()
     }
 
+    /// Whether all of them are among `nodes`.
+    #[must_use]
+    pub fn is_within(&self, nodes: &[NodeId]) -> bool {
+        self.shared.store.applied.borrow().membership.nodes().all(|(id, ())| nodes.contains(&replica::node(*id)))
+    }
+
     /// Those of them that vote.
     #[must_use]
     pub fn voters(&self) -> BTreeSet<NodeId> {

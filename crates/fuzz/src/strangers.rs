@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::time::Duration;
 
 use api::internal::frame::Body;
-use api::internal::{Frame, Gossip, Hello, HistoryRequest, JoinRequest, RaftMessage, VisibilityRequest};
+use api::internal::{Frame, Gossip, Hello, HistoryRequest, RaftMessage};
 use base::NodeId;
 use cluster::{Member, NodeError};
 use prost::Message as _;
@@ -207,7 +207,7 @@ fn encoded(body: Body) -> Vec<u8> {
 
 /// Of the other founder.
 fn greeting() -> Vec<u8> {
-    encoded(Body::Hello(Hello {
+    encoded(Body::Hello(Box::new(Hello {
         node_id: 1,
         cluster_id: CLUSTER.to_owned(),
         protocol_version: 2,
@@ -217,7 +217,7 @@ fn greeting() -> Vec<u8> {
         start: 1,
         store_id: vec![9; 16].into(),
         ..Hello::default()
-    }))
+    })))
 }
 
 pub(crate) fn peers() -> Vec<Vec<u8>> {
@@ -237,13 +237,13 @@ pub(crate) fn peers() -> Vec<Vec<u8>> {
         Body::Gossip(Gossip::default()),
         Body::History(Box::new(HistoryRequest { namespace: "default".to_owned(), ..Default::default() })),
         Body::Matching(Box::default()),
-        Body::Visibility(VisibilityRequest::default()),
+        Body::Visibility(Box::default()),
         Body::Metadata(vec![10, 0].into()),
         Body::Members(vec![10, 0].into()),
         Body::Admin(vec![10, 0].into()),
         Body::Cancel(1),
     ];
-    let join = encoded(Body::Join(JoinRequest::default()));
+    let join = encoded(Body::Join(Box::default()));
     let raw = [&[0][..], &chunk(&greeting()), &chunk(&greeting())].concat();
     let all = bodies.map(|body| after(&encoded(body)));
     all.into_iter().chain([first(&greeting()), first(&join), after(&join), raw]).collect()

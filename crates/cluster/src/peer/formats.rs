@@ -46,8 +46,8 @@ fn what_each_version_says_is_understood_and_still_said() {
     let version_2 = include_str!("../../testdata/formats/v2/frames.txt");
     let version_3 = include_str!("../../testdata/formats/v3/frames.txt");
     for (text, bodies) in [
-        (version_2, vec![Body::Hello(hello()), Body::Beat(beat)]),
-        (version_3, vec![Body::Hello(newer), Body::Gossip(gossip)]),
+        (version_2, vec![Body::Hello(Box::new(hello())), Body::Beat(beat)]),
+        (version_3, vec![Body::Hello(Box::new(newer)), Body::Gossip(gossip)]),
     ] {
         assert_eq!(text.lines().count(), bodies.len());
         for (line, body) in text.lines().zip(bodies) {

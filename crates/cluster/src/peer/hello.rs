@@ -80,7 +80,7 @@ pub(crate) async fn dial(
     judge: impl Fn(&Hello) -> Result<(), HelloError>,
 ) -> Result<Established, HelloError> {
     let exchange = async {
-        send(&mut io, Body::Hello(mine.clone())).await?;
+        send(&mut io, Body::Hello(Box::new(mine.clone()))).await?;
         receive(&mut io).await
     };
     let (theirs, received) = timeout(HELLO_TIMEOUT, exchange).await.map_err(|_| HelloError::Timeout)??;
@@ -115,7 +115,7 @@ pub(crate) async fn accept(
 ) -> Result<Knock, HelloError> {
     let (first, received) = timeout(HELLO_TIMEOUT, receive_any(&mut io)).await.map_err(|_| HelloError::Timeout)??;
     let theirs = match first {
-        Body::Join(request) => return Ok(Knock::Joiner(io, request)),
+        Body::Join(request) => return Ok(Knock::Joiner(io, *request)),
         other => expect_hello(other)?,
     };
     let node = NodeId(theirs.node_id);
@@ -123,7 +123,9 @@ pub(crate) async fn accept(
     let checked = check(&mine, &theirs);
     match checked.and_then(|version| expects(node).and_then(|()| judge(&theirs)).map(|()| version)) {
         Ok(version) => {
-            timeout(HELLO_TIMEOUT, send(&mut io, Body::Hello(mine))).await.map_err(|_| HelloError::Timeout)??;
+            timeout(HELLO_TIMEOUT, send(&mut io, Body::Hello(Box::new(mine))))
+                .await
+                .map_err(|_| HelloError::Timeout)??;
             Ok(Knock::Peer(Established { io, received, node, incarnation: theirs.incarnation, version }))
         }
         Err(refused) => {
@@ -142,7 +144,7 @@ pub(crate) async fn accept(
 pub(crate) async fn listen(mut io: Box<dyn Io>) -> Result<(Box<dyn Io>, Option<JoinRequest>), HelloError> {
     let (first, _) = timeout(HELLO_TIMEOUT, receive_any(&mut io)).await.map_err(|_| HelloError::Timeout)??;
     Ok(match first {
-        Body::Join(request) => (io, Some(request)),
+        Body::Join(request) => (io, Some(*request)),
         _ => (io, None),
     })
 }
@@ -230,7 +232,7 @@ async fn receive(io: &mut Box<dyn Io>) -> Result<(Hello, Received), HelloError> 
 
 fn expect_hello(body: Body) -> Result<Hello, HelloError> {
     match body {
-        Body::Hello(hello) => Ok(hello),
+        Body::Hello(hello) => Ok(*hello),
         Body::Error(error) => Err(match Error::from(error) {
             Error::FailedPrecondition(reason) => HelloError::Outcast(reason),
             // It is only starting.

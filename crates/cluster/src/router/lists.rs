@@ -64,9 +64,9 @@ impl Router {
         request: VisibilityRequest,
         deadline: Instant,
     ) -> Result<VisibilityResponse, Error> {
-        let (result, _) = self.call(node, Body::Visibility(request), deadline).await;
+        let (result, _) = self.call(node, Body::Visibility(Box::new(request)), deadline).await;
         let reason = match outcome(result) {
-            Outcome::Answer(answer) => return visibility_answer(*answer),
+            Outcome::Answer(answer) => return visibility_answer(answer),
             Outcome::Lost(reason) => reason,
             Outcome::NotDone { .. } => "a node does not lead what it was asked about",
         };
@@ -82,7 +82,7 @@ impl Router {
         request: VisibilityRequest,
         deadline: Instant,
     ) -> Result<VisibilityResponse, Error> {
-        visibility_answer(self.at_leader(shard, Body::Visibility(request), Repeat::Harmless, deadline).await)
+        visibility_answer(self.at_leader(shard, Body::Visibility(Box::new(request)), Repeat::Harmless, deadline).await)
     }
 
     /// Whether this node leads all that is in these cells, and so may answer for them.

@@ -52,6 +52,10 @@ impl Router {
 
     fn dead_majority(&self, shard: ShardId) -> Option<Vec<NodeId>> {
         let view = self.inner.services.liveness.view();
+        // Every call comes by here, and most need no list of voters.
+        if self.inner.replicas.get(shard).is_some_and(|replica| replica.group.is_within(&view.live)) {
+            return None;
+        }
         let voters = self.voters(shard);
         let dead: Vec<NodeId> = voters.iter().copied().filter(|node| !view.live.contains(node)).collect();
         (!dead.is_empty() && 2 * dead.len() >= voters.len()).then_some(dead)

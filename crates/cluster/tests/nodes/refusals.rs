@@ -71,7 +71,7 @@ async fn a_stranger_that_dials_is_told_why_it_stays_outside() {
     let cluster = Cluster::start(2).await;
     for (hello, expected) in strangers() {
         let mut io = cluster.net.connect("node-2").await.unwrap();
-        send(&mut io, Body::Hello(hello)).await;
+        send(&mut io, Body::Hello(Box::new(hello))).await;
         let reason = reason(receive(&mut io).await);
         assert!(reason.contains(expected), "{reason}");
     }
@@ -84,7 +84,7 @@ async fn a_stranger_that_dials_is_told_why_it_stays_outside() {
     ];
     for (request, expected) in joins {
         let mut io = cluster.net.connect("node-2").await.unwrap();
-        send(&mut io, Body::Join(request)).await;
+        send(&mut io, Body::Join(Box::new(request))).await;
         let reason = reason(receive(&mut io).await);
         assert!(reason.contains(expected), "{reason}");
     }
@@ -106,7 +106,7 @@ async fn a_stranger_that_is_dialled_is_told_as_well() {
             let mut io = listener.accept().await.unwrap().io;
             let Body::Hello(dialler) = receive(&mut io).await else { panic!("it introduces itself first") };
             assert_eq!(NodeId(dialler.node_id), NodeId(1));
-            send(&mut io, Body::Hello(hello)).await;
+            send(&mut io, Body::Hello(Box::new(hello))).await;
             let reason = reason(receive(&mut io).await);
             assert!(reason.contains(expected), "{reason}");
         }
