@@ -10,6 +10,7 @@ per cent. Latencies mean nothing then, and neither does `--rate`. The load of bo
 import sys
 import time
 
+from copies import new_copy
 from loads import SETTLING_SECONDS, in_short_turns, new_node
 from servers import Cluster
 from turns import OF_SHORT_TURNS, tell
@@ -19,7 +20,7 @@ TOLD = OF_SHORT_TURNS | {"MB": lambda report: report["server_resident_bytes"] / 
 
 def run(after: str, before: str, nodes: int, load: list[str]) -> tuple[dict, ...]:
     new = new_node if nodes == 1 else lambda binary: Cluster(binary, nodes)
-    with new(after) as one, new(before) as other:
+    with new(new_copy(after)) as one, new(new_copy(before)) as other:
         time.sleep(SETTLING_SECONDS if nodes > 1 else 0)
         return in_short_turns(after, (one, other), load)
 

@@ -10,6 +10,7 @@ import tempfile
 import time
 from collections.abc import Iterator
 
+from copies import new_copy
 from servers import Cluster, DevServer
 
 # A new cluster moves its leaders, which is not what is to be measured.
@@ -66,8 +67,9 @@ def on_new_node(binary: str, *loads: list[str], server: str | None = None, optio
 
 
 def on_new_nodes(binary: str, nodes: int, load: list[str], server: str | None = None) -> dict:
+    server = new_copy(server or binary)
     if nodes == 1:
         return on_new_node(binary, load, server=server)
-    with Cluster(server or binary, nodes) as cluster:
+    with Cluster(server, nodes) as cluster:
         time.sleep(SETTLING_SECONDS)
         return bench(binary, cluster, load)

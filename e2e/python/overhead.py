@@ -18,6 +18,7 @@ from statistics import median
 
 import grpc
 
+from copies import new_copy
 from servers import DevServer, free_port
 from turns import take_turns
 
@@ -55,7 +56,7 @@ def cost(binary: str, options: tuple[str, ...], metrics_port: int | None = None)
 
     if metrics_port:
         options = (*options, "--metrics-port", str(metrics_port))
-    with tempfile.TemporaryDirectory(prefix="perpetuo-overhead-") as data, DevServer(binary, data=data, options=options) as server:
+    with tempfile.TemporaryDirectory(prefix="perpetuo-overhead-") as data, DevServer(new_copy(binary), data=data, options=options) as server:
         scraper = threading.Thread(target=scrape)
         if metrics_port:
             scraper.start()

@@ -1,0 +1,24 @@
+"""Where our server is compared with another program, it runs from a new file each time.
+
+Two files with the same bytes can differ by some per cent of CPU pair after pair, probably by where in memory the kernel keeps them. That would
+pass for a result; with new copies it is noise.
+"""
+
+import os
+import shutil
+import tempfile
+
+# They stay for a while, or the next one would get the memory of the last.
+KEPT_MAX = 16
+kept: list[tempfile.TemporaryDirectory] = []
+
+
+def new_copy(program: str) -> str:
+    if len(kept) == KEPT_MAX:
+        kept.pop(0).cleanup()
+    kept.append(tempfile.TemporaryDirectory(prefix="perpetuo-copy-"))
+    copy = shutil.copy(shutil.which(program) or program, kept[-1].name)
+    # Or it is written while the server waits for the same disk.
+    with open(copy, "rb") as file:
+        os.fsync(file.fileno())
+    return copy
