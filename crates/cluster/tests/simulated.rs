@@ -7,6 +7,7 @@ use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
+use std::process::Command;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -21,6 +22,7 @@ const PORT: u16 = 7234;
 /// Long enough to find a connection dead, to elect, and to come back.
 const CHAOS: Duration = Duration::from_secs(16);
 const END: Duration = Duration::from_secs(24);
+const TRACE: &str = "trace: ";
 
 type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
@@ -185,11 +187,6 @@ fn run(seed: u64) -> Vec<String> {
     trace.lines()
 }
 
-/// A thread of its own per run: nothing is left from the one before.
-fn run_apart(seed: u64) -> Vec<String> {
-    std::thread::spawn(move || run(seed)).join().unwrap()
-}
-
 fn check(lines: &[String]) {
     let after =
         |marker: &str| lines.iter().filter_map(|line| Some(line.split_once(marker)?.1.to_owned())).collect::<Vec<_>>();
@@ -204,12 +201,22 @@ fn check(lines: &[String]) {
 
 #[test]
 fn what_is_acknowledged_stays_and_copies_become_equal() {
-    check(&run_apart(1));
+    for seed in [1, 2] {
+        let lines = run(seed);
+        println!("{TRACE}{lines:?}");
+        check(&lines);
+    }
 }
 
+/// Each run has a process. A crash drops tasks in an order that goes by their ids, which tokio counts for all runtimes together.
 #[test]
 fn a_seed_decides_everything() {
-    let lines = run_apart(2);
-    check(&lines);
-    assert_eq!(lines, run_apart(2));
+    let [first, second] = [(); 2].map(|()| {
+        let test = ["what_is_acknowledged_stays_and_copies_become_equal", "--exact", "--nocapture"];
+        let output = Command::new(std::env::current_exe().unwrap()).args(test).output().unwrap();
+        let output = String::from_utf8(output.stdout).unwrap();
+        output.lines().filter_map(|line| Some(line.split_once(TRACE)?.1.to_owned())).collect::<Vec<_>>()
+    });
+    assert_eq!(first.len(), 2, "one for each seed");
+    assert_eq!(first, second);
 }
