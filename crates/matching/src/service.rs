@@ -471,8 +471,7 @@ fn encoded(message: &impl Message) -> Taken {
 
 /// The parked polls of one worker, in all queues of its namespace, and who they said they are.
 fn polls_of(state: &State, namespace_id: &str, worker: &str) -> Vec<(Key, PollerId, String)> {
-    let first = Key { activity: false, sticky: false, ..Key::sticky(namespace_id, "") };
-    let slots = state.partitions.range(first..).take_while(|(key, _)| key.namespace_id == namespace_id);
+    let slots = state.partitions.iter().filter(|(key, _)| key.namespace_id == namespace_id);
     let polls = slots.flat_map(|(key, slot)| slot.matcher.pollers().map(move |(poller, waiter)| (key, poller, waiter)));
     let of_worker = polls.filter(|(_, _, waiter)| waiter.ask.worker_instance_key() == worker);
     of_worker.map(|(key, poller, waiter)| (key.clone(), poller, waiter.ask.identity().to_owned())).collect()

@@ -283,8 +283,10 @@ async fn pass(seconds: u64) {
     settle().await;
 }
 
+/// On the paused clock a poll that was forgotten would end as well, and look like one that was ended.
 async fn answer(poll: JoinHandle<Result<Bytes, Error>>) -> String {
-    let body = poll.await.unwrap().unwrap();
+    let body = tokio::time::timeout(Config::default().long_poll / 2, poll).await;
+    let body = body.expect("an answer before its time is over").unwrap().unwrap();
     // Our shards answer with plain text; what follows it tells how many polls to make.
     let text = body.iter().position(|byte| !byte.is_ascii()).unwrap_or(body.len());
     String::from_utf8(body[..text].to_vec()).unwrap()
@@ -314,7 +316,7 @@ async fn a_parked_poll_gets_the_offered_task_and_a_late_one_the_waiting_task() {
 async fn a_poll_without_a_task_ends_empty_before_its_deadline() {
     with_service(|bed| async move {
         let started = Instant::now();
-        assert_eq!(answer(bed.poll(WF, false, "a").await).await, "");
+        assert_eq!(bed.poll(WF, false, "a").await.await.unwrap().unwrap(), "");
         assert_eq!(started.elapsed().as_secs(), 60);
         let poll = Request::PollWorkflow(PollWorkflowTaskQueueRequest::default());
         let short = call(bed.handle.clone(), key(WF, false), poll, Duration::from_secs(5)).await;
@@ -434,6 +436,13 @@ async fn a_silent_sticky_queue_gives_its_tasks_back() {
 #[tokio::test(start_paused = true)]
 async fn a_worker_that_shuts_down_gets_no_more_tasks() {
     with_service(|bed| async move {
+        for (namespace_id, task_queue) in [("earlier", "a"), ("other", "a"), ("other", "z")] {
+            let other =
+                PartitionKey { namespace_id: namespace_id.into(), task_queue: task_queue.into(), ..key(WF, false) };
+            bed.call(other, Request::Offer(OfferTasks { tasks: vec![task("r0")], ..Default::default() }))
+                .await
+                .unwrap();
+        }
         let gone = [bed.poll(WF, false, "a").await, bed.poll(ACT, false, "a").await, bed.poll(WF, true, "").await];
         let stays = bed.poll(WF, false, "b").await;
         let cancel = CancelPolls { worker_instance_key: "a".into(), sticky_queue: "sticky-q".into(), poll_id: 0 };
@@ -760,7 +769,7 @@ async fn describe_tells_pollers_backlog_and_rates() {
 async fn idle_partitions_are_forgotten() {
     with_service(|bed| async move {
         let poll = bed.poll(WF, false, "a").await;
-        assert_eq!(answer(poll).await, "");
+        assert_eq!(poll.await.unwrap().unwrap(), "");
         bed.offer(ACT, false, &["r1"]).await;
         pass(300).await;
         assert_eq!(bed.handle.lock().partitions.len(), 2);
