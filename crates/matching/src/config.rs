@@ -33,8 +33,7 @@ pub struct Config {
     /// to the new owner when they see the move too; until then they may only be here.
     /// Default 30 s.
     pub disowned_keep: Duration,
-    /// How often resting tasks, silent sticky queues and idle queues are looked for.
-    /// Default 250 ms.
+    /// How often resting tasks and silent sticky queues are looked after. Default 250 ms.
     pub sweep_interval: Duration,
     /// A queue without pollers and tasks is forgotten after this long. Default 6 min.
     pub idle_unload: Duration,

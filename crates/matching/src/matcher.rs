@@ -253,6 +253,12 @@ impl<P, K: Ord + Clone, T> Partition<P, K, T> {
         if is_waiting { self.limiter.ready_at() } else { None }
     }
 
+    /// Whether [`Input::Wake`] may do anything, now or later.
+    pub(crate) fn waits_for_time(&self) -> bool {
+        let may_go = self.settings.sticky_window.is_some() || !self.pollers.is_empty();
+        !self.resting.is_empty() || may_go && !self.waiting.is_empty()
+    }
+
     /// When the rate last held up a task and a poller.
     pub(crate) fn last_limited(&self) -> Option<Duration> {
         self.last_limited

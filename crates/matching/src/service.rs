@@ -303,6 +303,7 @@ impl Handle {
         }
         let credit = u32::try_from(slot.matcher.credit().min(room)).unwrap_or(u32::MAX);
         let generation = slot.generation;
+        state.watch(key);
         drop(state);
         for effects in unsettled {
             self.settle(effects);
@@ -396,8 +397,10 @@ impl Handle {
 
     fn sweep(&self) {
         let now = self.now();
-        let effects = self.lock().sweep(now, &self.inner.config);
-        self.settle(effects);
+        let all = self.lock().sweep(now, &self.inner.config);
+        for effects in all {
+            self.settle(effects);
+        }
         self.registry().expire(now);
     }
 

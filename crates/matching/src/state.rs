@@ -3,6 +3,8 @@
 //! is done here at once where it is a matter of memory, and otherwise handed back as
 //! [`Effects`]. Nothing here waits.
 
+mod sweep;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
@@ -274,10 +276,6 @@ impl Slot {
         }
         all
     }
-
-    fn idle(&self, since: Duration) -> bool {
-        self.used <= since && self.matcher.pollers().len() == 0 && self.matcher.tasks() == 0
-    }
 }
 
 /// A worker that announced its shutdown.
@@ -300,6 +298,10 @@ pub(crate) struct State {
     pub draining: bool,
     /// When partitions are to be woken because a rate holds them up.
     wakes: BTreeSet<(Duration, Key)>,
+    /// Those that wait for a time, and perhaps some that did until the last sweep.
+    pub watched: BTreeSet<Key>,
+    /// When all were looked at last.
+    tidied: Duration,
     last_number: u64,
 }
 
@@ -371,6 +373,7 @@ impl State {
             slot.step(input, now, &mut effects);
             self.tasks = self.tasks - before + slot.matcher.tasks();
             effects.wake_sooner = slot.note_wake(key, &mut self.wakes);
+            slot.note_watch(key, &mut self.watched);
         }
         self.end_queries(&mut effects);
         effects
@@ -395,36 +398,6 @@ impl State {
             }
         }
         all
-    }
-
-    /// Lets time pass in every partition; forgets idle ones and those that moved long ago.
-    pub(crate) fn sweep(&mut self, now: Duration, config: &Config) -> Effects {
-        let mut effects = Effects::default();
-        let mut tasks = 0;
-        let mut forgotten = Vec::new();
-        self.partitions.retain(|key, slot| {
-            slot.backlogs.expire(now);
-            slot.served.expire(now);
-            if slot.matcher.backlog() > 0 {
-                slot.step(Input::Wake, now, &mut effects);
-            }
-            let moved = slot.disowned.is_some_and(|since| now >= since + config.disowned_keep);
-            if moved {
-                slot.step(Input::Close, now, &mut effects);
-            }
-            tasks += slot.matcher.tasks();
-            let idle = now.checked_sub(config.idle_unload).is_some_and(|since| slot.idle(since));
-            let is_kept = !moved && !idle;
-            forgotten.extend(slot.wake_at.filter(|_| !is_kept).map(|at| (at, key.clone())));
-            is_kept
-        });
-        for wake in forgotten {
-            self.wakes.remove(&wake);
-        }
-        self.tasks = tasks;
-        self.gone_workers.retain(|_, worker| now < worker.until);
-        self.end_queries(&mut effects);
-        effects
     }
 
     /// Ends all polls of a partition, drops its tasks and forgets it.

@@ -780,6 +780,22 @@ async fn idle_partitions_are_forgotten() {
     .await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_queue_is_watched_only_while_it_waits_for_a_time() {
+    with_service(|bed| async move {
+        let _parked = bed.poll(WF, false, "a").await;
+        bed.offer(ACT, false, &["r1"]).await;
+        assert_eq!(bed.handle.lock().watched.len(), 0);
+        bed.script("r1", [Script::Fail(Error::DeadlineExceeded)]);
+        let poll = bed.poll(ACT, false, "a").await;
+        assert_eq!(bed.handle.lock().watched.len(), 1);
+        pass(1).await;
+        assert!(poll.is_finished(), "the task has rested");
+        assert_eq!(bed.handle.lock().watched.len(), 0);
+    })
+    .await;
+}
+
 /// A poll for activities by a worker that wants a rate for the queue.
 fn limited_poll(bed: &Bed, rate: Option<f64>) -> JoinHandle<Result<Bytes, Error>> {
     let request = Request::PollActivity(PollActivityTaskQueueRequest {
