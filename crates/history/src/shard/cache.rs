@@ -107,6 +107,7 @@ impl Entry {
 
     /// Keeps the batch, and forgets old ones beyond `bytes_max` that the KV has.
     pub(super) fn remember(&mut self, batch: EventBatch, applied_seq: u64, bytes_max: usize) {
+        debug_assert!(self.recent.back().is_none_or(|last| last.next == batch.first), "events of a stale draft");
         self.recent_bytes += batch.bytes.len();
         self.recent.push_back(batch);
         while self.recent_bytes > bytes_max

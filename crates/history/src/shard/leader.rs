@@ -493,7 +493,8 @@ impl Leader {
         &mut self.in_flight[index].after
     }
 
-    pub(super) fn propose(&mut self) {
+    /// Only between requests: it may start tasks.
+    fn propose(&mut self) {
         if self.building.is_empty() {
             // Soft decisions have nothing to wait for.
             let after = mem::take(&mut self.building.after);
@@ -501,6 +502,11 @@ impl Leader {
             return;
         }
         self.fuse_workflow_tasks();
+        self.propose_piece();
+    }
+
+    /// What is written so far. Changes no run, so that drafts which are not recorded yet stay true.
+    pub(super) fn propose_piece(&mut self) {
         let (writes, after) = self.building.take();
         let fence = Fence { term: self.term, seq: self.next_seq, shard_epoch: self.context.group.shard_epoch() };
         self.commits.push_back(Box::pin(self.context.group.propose(Proposal { fence, writes })));

@@ -248,7 +248,7 @@ impl Leader {
             let batch = EventBatch { seq: self.next_seq, ..batch };
             self.cache.update(&run, |entry| entry.remember(batch, applied_seq, bytes_max));
             if is_long && self.building.bytes >= self.context.config.batch_bytes_max {
-                self.propose();
+                self.propose_piece();
             }
         }
         if is_long {

@@ -4,11 +4,13 @@ use std::time::Duration;
 
 use api::Error;
 use api::internal::history_request::Request;
+use cluster::{Poll, Reservation};
 use temporalio_protos::temporal::api::common::v1::Payloads;
 use temporalio_protos::temporal::api::enums::v1::EventType as E;
 use temporalio_protos::temporal::api::enums::v1::WorkflowExecutionStatus as Status;
 use temporalio_protos::temporal::api::history::v1::history_event::Attributes;
 use temporalio_protos::temporal::api::workflowservice::v1 as wf;
+use tokio::sync::oneshot;
 
 use crate::client::{Client, QUEUE, complete_workflow, execution, schedule_activity, types};
 use crate::retention::rows;
@@ -167,6 +169,26 @@ fn only_where_a_workflow_task_is_can_be_forked() {
 }
 
 /// A history that does not fit into one proposal is copied in several; the last one decides.
+/// Its start would write an event, in the place of the end that is decided by then.
+#[test]
+fn no_task_of_the_old_run_starts_between_the_pieces() {
+    let mut world = World::new();
+    world.config.batch_bytes_max = 4 << 10;
+    world.live(async |life| {
+        let client = &life.client;
+        let old = client.start("w").await;
+        for _ in 0..10 {
+            client.signal("w", &"s".repeat(500)).await.unwrap();
+        }
+        let task = client.poll_workflow(QUEUE).await;
+        let (deliver, _delivered) = oneshot::channel();
+        life.matching.park(Reservation { poll: Poll::Workflow(Client::workflow_poll(QUEUE, "").into()), deliver });
+        let reset = reset(client, "w", &old, task.started_event_id + 1, "r");
+        tokio::try_join!(biased; client.fail(&task), client.signal("w", "s"), reset).unwrap();
+        assert_eq!(types(&client.events_of_run("w", &old).await).last(), Some(&E::WorkflowExecutionTerminated));
+    });
+}
+
 #[test]
 fn a_long_history_is_copied_in_pieces() {
     let mut world = World::new();
