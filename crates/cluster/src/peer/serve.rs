@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use api::Error;
 use api::internal::frame::Body;
+use api::internal::matching_request::Request;
 use api::internal::{Frame, Gossip, NodeBeat, RaftMessage, Rumour};
 use consensus::TransportError;
 use futures_util::future::{AbortHandle, Abortable, BoxFuture};
@@ -167,7 +168,7 @@ impl Served {
     }
 
     fn call(&mut self, id: u64, body: Body, deadline: Instant, timeout: Duration, services: &Services) {
-        let only_waits = matches!(body, Body::History(_) | Body::Matching(_));
+        let only_waits = only_waits(&body);
         let work = if self.len() >= SERVED_MAX {
             Box::pin(std::future::ready(Err(overloaded())))
         } else {
@@ -177,22 +178,33 @@ impl Served {
         let in_progress = services.count_served();
         let (cancel, cancelled) = AbortHandle::new_pair();
         self.cancellable.insert(id, cancel);
-        let work = Box::pin(async move {
-            let work = Abortable::new(AssertUnwindSafe(work).catch_unwind(), cancelled);
+        let answered = async move {
             // Past the deadline nobody waits for an answer.
-            if let Ok(Ok(result)) = timeout_at(deadline, work).await {
+            if let Ok(result) = timeout_at(deadline, AssertUnwindSafe(work).catch_unwind()).await {
                 let defect = || Error::Internal("the request failed by a defect of the server".to_owned());
                 let body = result.unwrap_or_else(|_| Err(defect())).unwrap_or_else(|error| Body::Error(error.into()));
                 connection.answer(id, body, deadline).await;
             }
+        };
+        // An answer that waits for room is cancelled, too.
+        let work = Box::pin(Abortable::new(answered, cancelled).map(move |_| {
             drop(in_progress);
             id
-        });
+        }));
         if only_waits {
             self.run_here(work);
         } else {
             self.tasks.spawn(work);
         }
+    }
+}
+
+/// Or else it may keep a core busy for long, and with it the connection.
+fn only_waits(body: &Body) -> bool {
+    match body {
+        Body::History(_) => true,
+        Body::Matching(call) => !matches!(call.request, Some(Request::ListWorkers(_) | Request::CountWorkers(_))),
+        _ => false,
     }
 }
 
