@@ -32,7 +32,7 @@ use crate::gather::Gatherer;
 use crate::machine::{Store, blocking};
 use crate::news::News;
 use crate::snapshot::{SnapshotData, SnapshotView};
-use crate::types::{Entry, METADATA, Snapshot, TypeConfig, Vote};
+use crate::types::{Entry, Snapshot, TypeConfig, Vote};
 use crate::{ReplicaId, Transport, TransportError};
 
 /// The most append requests to one follower without an answer.
@@ -255,7 +255,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
             }
         };
         let mut in_flight = FuturesOrdered::new();
-        let mut news = News::new(client.network.group == METADATA);
+        let mut news = News::new(client.network.group);
         let mut input_ended = false;
         let mut failed = false;
         let answers = stream::poll_fn(move |cx| {

@@ -13,9 +13,10 @@ use std::task::Context;
 use std::time::Duration;
 
 use openraft::raft::AppendEntriesRequest;
+use storage::GroupId;
 use tokio::time::{Instant, Sleep, sleep_until};
 
-use crate::types::TypeConfig;
+use crate::types::{METADATA, TypeConfig};
 
 /// Entries that follow others within this time will soon be followed by more.
 const BUSY: Duration = Duration::from_millis(100);
@@ -37,10 +38,10 @@ pub(crate) struct News {
 }
 
 impl News {
-    pub(crate) fn new(is_read: bool) -> Self {
+    pub(crate) fn new(group: GroupId) -> Self {
         let now = Instant::now();
         let until = Box::pin(sleep_until(now));
-        Self { is_read, appended_at: None, is_busy: false, silent_until: now, held: None, until }
+        Self { is_read: group == METADATA, appended_at: None, is_busy: false, silent_until: now, held: None, until }
     }
 
     /// The request, if it is to be sent now.
@@ -88,6 +89,8 @@ mod tests {
     use super::*;
     use crate::types::{Entry, Payload, Vote, log_id};
 
+    const SHARD: GroupId = METADATA + 1;
+
     fn request(entry: Option<u64>, committed: u64) -> Request {
         let entries = entry.map(|index| Entry::new(log_id(1, index), Payload::Blank)).into_iter().collect();
         Request {
@@ -118,7 +121,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_busy_follower_hears_of_several_commits_at_once_and_of_the_last() {
-        let mut news = News::new(false);
+        let mut news = News::new(SHARD);
         assert_eq!(told(&mut news, PATIENCE / 4).await, [0, 1, 4, 8]);
         advance(PATIENCE).await;
         assert_eq!(committed(poll_fn(|cx| Poll::Ready(news.due(false, cx))).await), Some(10));
@@ -126,13 +129,13 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn one_that_is_read_or_has_little_to_do_hears_of_each() {
-        assert_eq!(told(&mut News::new(true), PATIENCE / 4).await, Vec::from_iter(0..=9));
-        assert_eq!(told(&mut News::new(false), BUSY).await, Vec::from_iter(0..=10));
+        assert_eq!(told(&mut News::new(METADATA), PATIENCE / 4).await, Vec::from_iter(0..=9));
+        assert_eq!(told(&mut News::new(SHARD), BUSY).await, Vec::from_iter(0..=10));
     }
 
     #[tokio::test(start_paused = true)]
     async fn entries_that_are_committed_already_say_so() {
-        let mut news = News::new(false);
+        let mut news = News::new(SHARD);
         assert_eq!([1, 2, 3].map(|index| committed(news.sift(request(Some(index), 3)))), [Some(3); 3]);
     }
 }
