@@ -65,14 +65,16 @@ impl Copies {
         Ok(sending.as_ref().map(|kept| Arc::clone(&kept.view)))
     }
 
-    /// Whether the log has to stay as it is, since somebody has a part of the view. Forgets one that
-    /// nobody takes any more.
+    /// Lets go of a view that nobody takes, such as the one that Raft asks for at each start. It holds on to all files
+    /// that the node's store had then.
+    pub(crate) fn forget_stale(&self) {
+        self.sending().take_if(|kept| kept.moved.elapsed() >= KEEP);
+    }
+
+    /// Whether the log has to stay as it is, since somebody has a part of the view.
     pub(crate) fn need_the_log(&self) -> bool {
-        let mut sending = self.sending();
-        if sending.as_ref().is_some_and(|kept| kept.moved.elapsed() >= KEEP) {
-            *sending = None;
-        }
-        sending.as_ref().is_some_and(|kept| !kept.sent.is_empty())
+        self.forget_stale();
+        self.sending().as_ref().is_some_and(|kept| !kept.sent.is_empty())
     }
 
     /// The log begins behind `through` now. What ends before that leads nowhere: who gets it needs the next

@@ -15,6 +15,7 @@ use openraft::rt::WatchReceiver;
 use prost::Message;
 use storage::Pairs;
 use tokio::sync::Mutex;
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::codec::{self, DecodeError, proto};
@@ -145,7 +146,7 @@ impl Receiver {
             Request::Transfer(transfer) => Response::Transfer(self.transfer(transfer).await?),
             Request::Snapshot(chunk) => {
                 self.may_store()?;
-                Response::Snapshot(self.chunk(chunk).await?)
+                Response::Snapshot(self.chunk_apart(chunk).await?)
             }
             Request::Sleep(_) | Request::Gathered(_) | Request::Trust(_) => return Err(ReceiveError::Misdirected),
         };
@@ -191,6 +192,17 @@ impl Receiver {
             Err(error) => error.to_string(),
         };
         Ok(proto::TransferResponse { refused })
+    }
+
+    /// In a task of its own, since it waits for the disk: the caller's carries all groups that two nodes share. A sender
+    /// has one chunk under way, so that their order is kept.
+    async fn chunk_apart(
+        self: &Arc<Self>,
+        chunk: proto::SnapshotChunk,
+    ) -> Result<proto::SnapshotResponse, ReceiveError> {
+        let (receiver, mut task) = (Arc::clone(self), JoinSet::new());
+        task.spawn(async move { receiver.chunk(chunk).await });
+        task.join_next().await.expect("there is one").map_err(std::io::Error::from)?
     }
 
     async fn chunk(&self, chunk: proto::SnapshotChunk) -> Result<proto::SnapshotResponse, ReceiveError> {

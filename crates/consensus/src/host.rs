@@ -566,6 +566,9 @@ async fn checkpoint_periodically(host: Weak<Inner>) {
         let Some(interval) = host.upgrade().map(|host| host.config.checkpoint_interval) else { return };
         tokio::time::sleep(interval).await;
         let Some(host) = host.upgrade() else { return };
+        for replica in host.all_replicas() {
+            replica.group.shared.store.copies.forget_stale();
+        }
         if host.is_checkpoint_due() {
             host.checkpoint().await;
         }

@@ -273,6 +273,37 @@ async fn observers_see_an_installed_state() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_group_without_writes_lets_go_of_its_view() {
+    let cluster = Cluster::start(1, Config::default()).await;
+    let (leader, term) = cluster.leader().await;
+    let group = cluster.group(leader);
+    group.applied(put_many(&group, term, 1..=3, 10).await).await;
+    let store = &group.shared.store;
+    let view = std::sync::Arc::downgrade(&store.copies.view(store).unwrap().unwrap());
+    tokio::time::sleep(Duration::from_secs(50)).await;
+    assert_eq!(view.strong_count(), 1);
+    tokio::time::sleep(Duration::from_secs(20)).await;
+    assert_eq!(view.strong_count(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn who_brings_a_chunk_does_not_write_it() {
+    use crate::codec::{encode, proto};
+    let cluster = Cluster::start(3, config()).await;
+    let (leader, term) = cluster.leader().await;
+    let follower = leader % 3 + 1;
+    let vote = Some(crate::types::Vote::new_committed(term.0, leader).into());
+    let pairs = vec![proto::Op { key: range().0.into(), value: Some("value".into()), ..Default::default() }];
+    let chunk = proto::SnapshotChunk { vote, transfer: 1, pairs, ..Default::default() };
+    let request = proto::Request { kind: Some(proto::request::Kind::Snapshot(chunk)), generation: 0 };
+    let answer = cluster.host(follower).handler().handle(GROUP, encode(&request));
+    assert_eq!(staged(&cluster, follower), 0);
+    tokio::time::sleep(Duration::from_millis(1)).await;
+    assert_ne!(staged(&cluster, follower), 0, "without being asked again");
+    answer.await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
 async fn groups_of_other_nodes_are_unreachable_here() {
     let cluster = Cluster::start(1, config()).await;
     let answer = cluster.host(1).handler().handle(GROUP + 1, Bytes::new()).await;
