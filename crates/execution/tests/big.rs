@@ -1,5 +1,6 @@
 //! Big workflows: what a step costs depends on what it changes, not on how much there is.
-//! Bytes are counted, not time: rows and events are all that a step writes.
+//! Bytes are counted, not time: rows and events are all that a step writes. What it only looks at is counted in
+//! instructions, by `cargo xtask e2e counted`.
 
 use std::collections::BTreeMap;
 
@@ -7,13 +8,14 @@ use base::{RunId, Timestamp};
 use bytes::Bytes;
 use execution::Limits;
 use execution::workflow::{
-    ActivityTarget, Change, Command, CompleteActivity, CompleteWorkflowTask, FreshIds, Heartbeat, Reply, RowKey, Start,
-    StartActivityTask, StartWorkflowTask, State, Task, WorkflowTaskToken, apply, decide,
+    ActivityTarget, Change, Command, CompleteActivity, CompleteWorkflowTask, Errand, ErrandOutcome, FinishErrand,
+    FreshIds, Heartbeat, Reply, RowKey, Start, StartActivityTask, StartWorkflowTask, State, Task, WorkflowTaskRef,
+    WorkflowTaskToken, apply, decide,
 };
 use prost::Message;
 use temporalio_protos::temporal::api::command::v1::command::Attributes;
 use temporalio_protos::temporal::api::command::v1::{self as command, ScheduleActivityTaskCommandAttributes};
-use temporalio_protos::temporal::api::common::v1::{ActivityType, Payload, Payloads, WorkflowType};
+use temporalio_protos::temporal::api::common::v1::{ActivityType, Payload, Payloads, WorkflowExecution, WorkflowType};
 use temporalio_protos::temporal::api::enums::v1::{CommandType, WorkflowExecutionStatus};
 use temporalio_protos::temporal::api::taskqueue::v1::TaskQueue;
 use temporalio_protos::temporal::api::workflowservice::v1 as wf;
@@ -31,6 +33,8 @@ struct Run {
     rows: BTreeMap<RowKey, Bytes>,
     now: Timestamp,
     limits: Limits,
+    /// The last one that was offered.
+    task: Option<WorkflowTaskRef>,
 }
 
 /// What one step wrote.
@@ -55,6 +59,7 @@ impl Run {
             rows: BTreeMap::new(),
             now: Timestamp::from_millis(1_767_225_600_000),
             limits: Limits::default(),
+            task: None,
         };
         run.step(Command::Start(Box::new(Start {
             namespace_id: "namespace-id".into(),
@@ -97,11 +102,14 @@ impl Run {
                 None => drop(self.rows.remove(&key)),
             }
         }
+        if let Some(Task::Workflow(task)) = decision.tasks.into_iter().next() {
+            self.task = Some(task);
+        }
         (decision.reply, cost)
     }
 
     fn complete_task(&mut self, commands: Vec<command::Command>) -> Cost {
-        let Some(Task::Workflow(task)) = self.state.tasks().into_iter().next() else { panic!("no workflow task") };
+        let task = self.task.take().expect("a workflow task");
         let poll = wf::PollWorkflowTaskQueueRequest { task_queue: queue(), ..Default::default() };
         let start = StartWorkflowTask {
             scheduled_event_id: task.scheduled_event_id,
@@ -157,6 +165,54 @@ fn activity(number: usize) -> command::Command {
     }
 }
 
+/// An activity, a timer, a child, and a signal and a cancel request for another workflow.
+fn one_of_each(number: usize) -> Vec<command::Command> {
+    use {Attributes as A, CommandType as Type};
+    let id = format!("id{number:05}");
+    let timeout = Some(prost_types::Duration { seconds: 60, nanos: 0 });
+    let timer = command::StartTimerCommandAttributes { timer_id: id.clone(), start_to_fire_timeout: timeout };
+    let child = command::StartChildWorkflowExecutionCommandAttributes {
+        workflow_id: id.clone(),
+        workflow_type: Some(WorkflowType { name: "greet".into() }),
+        task_queue: queue(),
+        ..Default::default()
+    };
+    let signal = command::SignalExternalWorkflowExecutionCommandAttributes {
+        execution: Some(WorkflowExecution { workflow_id: id, run_id: String::new() }),
+        signal_name: "s".into(),
+        ..Default::default()
+    };
+    let cancel = command::RequestCancelExternalWorkflowExecutionCommandAttributes {
+        workflow_id: "other".into(),
+        ..Default::default()
+    };
+    let of = |kind: Type, attributes| command::Command {
+        command_type: kind.into(),
+        attributes: Some(attributes),
+        ..Default::default()
+    };
+    vec![
+        activity(number),
+        of(Type::StartTimer, A::StartTimerCommandAttributes(timer)),
+        of(Type::StartChildWorkflowExecution, A::StartChildWorkflowExecutionCommandAttributes(child)),
+        of(Type::SignalExternalWorkflowExecution, A::SignalExternalWorkflowExecutionCommandAttributes(signal)),
+        of(
+            Type::RequestCancelExternalWorkflowExecution,
+            A::RequestCancelExternalWorkflowExecutionCommandAttributes(cancel),
+        ),
+    ]
+}
+
+/// `cargo xtask e2e counted` finds it by its name, and compares the instructions of its two calls.
+#[inline(never)]
+fn counted_steps(run: &mut Run) -> [Cost; 3] {
+    let signalled = run.signal(0);
+    let completed = run.complete_task(one_of_each(0));
+    let finish =
+        FinishErrand { errand: Errand::CancelExternal(run.state.next_event_id() - 1), outcome: ErrandOutcome::Done };
+    [signalled, completed, run.step(Command::FinishErrand(Box::new(finish))).1]
+}
+
 /// The same step costs the same, whatever there is besides.
 fn assert_flat(what: &str, first: Cost, last: Cost) {
     assert!(last.bytes() <= STEP_BYTES_MAX, "{what}: {last:?}");
@@ -201,6 +257,20 @@ fn a_step_among_two_thousand_pending_activities_writes_what_it_changes() {
         ["start", "heartbeat", "complete", "schedule"].into_iter().zip(costs[0].into_iter().zip(costs[1]))
     {
         assert_flat(what, first, last);
+    }
+}
+
+#[test]
+fn steps_among_thousands_of_everything_write_what_they_change() {
+    let [few, many] = [100, 1900].map(|width| {
+        let mut run = Run::started();
+        run.complete_task((1..=width).flat_map(one_of_each).collect());
+        assert_eq!(run.state.tasks().len(), 4 * width, "all but timers");
+        counted_steps(&mut run)
+    });
+    for (few, many) in few.into_iter().zip(many) {
+        assert!(many.events > 0);
+        assert_flat("a step", few, many);
     }
 }
 

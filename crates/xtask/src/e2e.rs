@@ -13,6 +13,7 @@ use anyhow::{Context, Result, bail};
 
 use crate::shell;
 
+mod counted;
 mod official;
 pub(crate) mod ops;
 
@@ -73,11 +74,7 @@ pub(crate) fn e2e(names: &[String], mode: Option<Mode>, binary: Option<PathBuf>)
             "cluster" => python(&binary, "walk.py")?,
             "archive" => python(&binary, "archive.py")?,
             "power" => power(&binary)?,
-            "counted" => {
-                shell::need("strace", "-V", &["strace"])?;
-                shell::need("valgrind", "--version", &["valgrind"])?;
-                python(&binary, "counted.py")?;
-            }
+            "counted" => counted::run(&binary)?,
             "floor" => floor(&binary)?,
             "go" => go(&binary)?,
             _ => unreachable!("every suite is listed"),
@@ -200,7 +197,7 @@ fn go(binary: &Path) -> Result<()> {
 }
 
 /// Compiles a program of the Go suites; its path.
-fn go_build(package: &str) -> Result<PathBuf> {
+pub(crate) fn go_build(package: &str) -> Result<PathBuf> {
     shell::need("go", "version", &["golang-go"])?;
     let work = shell::scratch().join("go");
     copy(&shell::root().join("e2e/go"), &work)?;

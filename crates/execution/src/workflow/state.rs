@@ -340,9 +340,8 @@ impl State {
     /// Whether the next leader has something to offer.
     #[must_use]
     pub fn has_durable_tasks(&self) -> bool {
-        let mut offered = self.activities_offered.iter();
-        let has_activities = offered.any(|id| self.activity_task_ref(*id).is_some());
-        self.is_running() && (self.core.workflow_task.is_some() || has_activities)
+        let has_activities = || self.activities_offered.iter().any(|id| self.activity_task_ref(*id).is_some());
+        self.is_running() && (self.core.workflow_task.is_some() || !self.is_paused() && has_activities())
     }
 
     /// [`Self::tasks`] of the next leader.

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use base::Timestamp;
-use rpds::RedBlackTreeSetSync;
 use temporalio_protos::temporal::api::history::v1::HistoryEvent;
 use temporalio_protos::temporal::api::history::v1::history_event::Attributes;
 
@@ -13,7 +12,7 @@ use crate::Limits;
 use crate::policy::duration;
 use crate::workflow::decision::{Decision, NewRun, Reply};
 use crate::workflow::draft::draft;
-use crate::workflow::state::{Change, Errand, Note, RowKey, Soft, State, Task, apply, options};
+use crate::workflow::state::{Change, Note, RowKey, Soft, State, Task, apply, errand, options};
 use crate::workflow::tasks::buffer;
 use crate::workflow::tasks::workflow_task::speculative;
 
@@ -29,15 +28,14 @@ pub(crate) struct Step<'a> {
     rows: Vec<RowKey>,
     /// Activities that may have to be offered, by scheduled event id.
     offered: Vec<i64>,
-    /// What was under way at other runs.
-    errands_before: RedBlackTreeSetSync<Errand>,
+    errands_before: errand::Before,
     stamps_before: (i64, i64),
 }
 
 impl<'a> Step<'a> {
     pub(crate) fn new(state: &State, now: Timestamp, limits: &'a Limits) -> Self {
         let stamps_before = stamps(state);
-        let errands_before = state.outgoing.errands.clone();
+        let errands_before = errand::Before::of(state);
         Self {
             state: state.clone(),
             now,
@@ -132,8 +130,7 @@ impl<'a> Step<'a> {
             self.offered.retain(|id| seen.insert(*id));
         }
         let activities = self.offered.iter().filter_map(|id| state.activity_task_ref(*id)).map(Task::Activity);
-        let errands = state.outgoing.errands.iter().filter(|errand| !self.errands_before.contains(errand));
-        let errands = errands.copied().map(Task::Errand);
+        let errands = self.errands_before.added(state, &self.rows).into_iter().map(Task::Errand);
         let tasks = workflow.into_iter().chain(activities).chain(errands).collect();
         let Self { changes, state, rows, new_run, .. } = self;
         Decision { changes, state: Arc::new(state), rows, tasks, reply, new_run }

@@ -141,9 +141,9 @@ impl State {
             _ => return false,
         };
         let Some(Some(target)) = target else { return false };
-        outgoing.children.range(..event_id).any(|(id, child)| {
-            child.input.workflow_id == target.workflow_id && outgoing.errands.contains(&Errand::StartChild(*id))
-        })
+        let starts = outgoing.errands.range(Errand::StartChild(0)..Errand::StartChild(event_id));
+        let mut children = starts.filter_map(|start| outgoing.children.get(&start.event_id()));
+        children.any(|child| child.input.workflow_id == target.workflow_id)
     }
 
     fn start_child(&self, initiated_event_id: i64, child: &Child) -> StartChild {

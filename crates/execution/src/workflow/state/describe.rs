@@ -1,5 +1,8 @@
 //! What a client sees of a run, besides its history.
 
+use std::cell::LazyCell;
+use std::collections::BTreeSet;
+
 use base::{CustomAttributes, Timestamp};
 use temporalio_protos::temporal::api::activity::v1::ActivityOptions;
 use temporalio_protos::temporal::api::common::v1::{WorkflowExecution, WorkflowType};
@@ -127,9 +130,10 @@ impl State {
         let created =
             RequestIdInfo { event_type: EventType::WorkflowExecutionStarted.into(), event_id: 1, buffered: false };
         info.request_id_infos.insert(self.run.request_id.clone(), created);
+        let accepted =
+            LazyCell::new(|| BTreeSet::from_iter(self.updates.values().map(|update| update.accepted_event_id)));
         for (id, event_id) in &self.request_ids {
-            let is_update = self.updates.values().any(|update| update.accepted_event_id == *event_id);
-            let event_type = if *event_id != 0 && is_update {
+            let event_type = if *event_id != 0 && accepted.contains(event_id) {
                 EventType::WorkflowExecutionUpdateAccepted
             } else {
                 EventType::WorkflowExecutionOptionsUpdated

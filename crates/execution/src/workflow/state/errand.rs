@@ -17,9 +17,10 @@
 
 use std::collections::BTreeSet;
 
+use rpds::RedBlackTreeSetSync;
 use temporalio_protos::temporal::api::enums::v1::ParentClosePolicy;
 
-use crate::workflow::state::State;
+use crate::workflow::state::{RowKey, State};
 
 /// A thing to do, by the event of this run that initiated it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -53,6 +54,40 @@ impl Errand {
             | Self::CancelExternal(id) => *id,
             Self::Report => 0,
         }
+    }
+}
+
+/// What was wanted before a step.
+pub(crate) struct Before {
+    errands: RedBlackTreeSetSync<Errand>,
+    was_closed: bool,
+}
+
+impl Before {
+    pub(crate) fn of(state: &State) -> Self {
+        Self { errands: state.outgoing.errands.clone(), was_closed: state.is_closed() }
+    }
+
+    /// What is wanted since. Thousands may be under way: only the end of the run changes any whose row was not touched.
+    pub(crate) fn added(&self, state: &State, touched: &[RowKey]) -> BTreeSet<Errand> {
+        let wanted = &state.outgoing.errands;
+        let is_added = |errand: &Errand| wanted.contains(errand) && !self.errands.contains(errand);
+        if state.is_closed() == self.was_closed {
+            touched.iter().filter_map(|row| of_row(state, row)).filter(is_added).collect()
+        } else {
+            wanted.iter().copied().filter(is_added).collect()
+        }
+    }
+}
+
+/// What the row may want.
+fn of_row(state: &State, row: &RowKey) -> Option<Errand> {
+    match row {
+        RowKey::Child(id) => of_child(state, *id),
+        RowKey::SignalExternal(id) => Some(Errand::SignalExternal(*id)),
+        RowKey::CancelExternal(id) => Some(Errand::CancelExternal(*id)),
+        RowKey::Report => Some(Errand::Report),
+        _ => None,
     }
 }
 

@@ -24,8 +24,8 @@ use crate::workflow::tasks::workflow_task;
 /// Writes all buffered events.
 pub(crate) fn flush(step: &mut Step<'_>) {
     let Some(first) = step.state.buffered.first().map(|(sequence, _)| *sequence) else { return };
-    let events = step.state.buffered.values().map(|event| HistoryEvent::clone(event));
-    let (closing, others): (Vec<_>, Vec<_>) = events.partition(closes_an_item);
+    let events = step.state.buffered.values().map(|event| Box::new(HistoryEvent::clone(event)));
+    let (closing, others): (Vec<_>, Vec<_>) = events.partition(|event| closes_an_item(event));
     step.note(Note::Flushed { first, next: step.state.core.next_buffered });
     if !step.state.is_running() {
         return;
@@ -43,7 +43,7 @@ pub(crate) fn flush(step: &mut Step<'_>) {
             Some(Attributes::ChildWorkflowExecutionStartedEventAttributes(start)) => Some(start.initiated_event_id),
             _ => None,
         };
-        let id = step.write(Box::new(event));
+        let id = step.write(event);
         if let Some(scheduled) = item {
             started.insert(scheduled, id);
         }
@@ -67,11 +67,10 @@ pub(crate) fn enforce_limits(step: &mut Step<'_>) {
 }
 
 fn is_acceptable(state: &State, step: &Step<'_>) -> bool {
-    if state.buffered.is_empty() {
-        return true;
-    }
-    let bytes: usize = state.buffered.values().map(|event| event.encoded_len()).sum();
-    state.buffered.size() <= step.limits.buffered_events_max && bytes <= step.limits.buffered_events_bytes_max
+    let bytes_max = step.limits.buffered_events_bytes_max;
+    let bytes = || state.buffered.values().map(|event| event.encoded_len()).sum::<usize>();
+    // They are among the items, whose sum is known.
+    state.buffered.size() <= step.limits.buffered_events_max && (state.items_bytes <= bytes_max || bytes() <= bytes_max)
 }
 
 /// The buffered firing of this timer: `(sequence, started event id)`.
