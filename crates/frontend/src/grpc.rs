@@ -6,13 +6,11 @@
 //! ```
 //! Sizes, encodings and texts are those of gRPC-Go, by which SDKs recognise them.
 
-use std::io::{Read as _, Write as _};
+mod gzip;
+
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use flate2::Compression;
-use flate2::bufread::GzDecoder;
-use flate2::write::GzEncoder;
 use http::{HeaderMap, HeaderValue, Response};
 use http_body::Body;
 use http_body_util::BodyExt as _;
@@ -60,7 +58,7 @@ impl Encoding {
         }
     }
 
-    /// Whether this answer is sent compressed.
+    /// Whether it is tried to compress this answer.
     pub(crate) fn compresses(self, message: &[u8]) -> bool {
         self == Self::Gzip && message.len() >= COMPRESSED_BYTES_MIN
     }
@@ -80,7 +78,7 @@ impl Framed {
     pub(crate) fn message(self, encoding: Encoding, bytes_max: usize) -> Result<Bytes, Status> {
         match (self.flag, encoding) {
             (0, _) => Ok(self.bytes),
-            (1, Encoding::Gzip) => decompress(&self.bytes, bytes_max),
+            (1, Encoding::Gzip) => gzip::decompress(self.bytes, bytes_max),
             (1, Encoding::Identity) => {
                 Err(Status::internal("grpc: compressed flag set with identity or empty encoding"))
             }
@@ -177,32 +175,6 @@ where
     }
 }
 
-/// Not inlined, like [`compress`]: it has some 50 KB on the stack, each page of which every call would touch.
-#[inline(never)]
-fn decompress(message: &[u8], bytes_max: usize) -> Result<Bytes, Status> {
-    let mut bytes = Vec::new();
-    // One byte more than allowed tells "too large" from "exactly as large as allowed".
-    let limit = u64::try_from(bytes_max).unwrap_or(u64::MAX).saturating_add(1);
-    GzDecoder::new(message)
-        .take(limit)
-        .read_to_end(&mut bytes)
-        .map_err(|error| Status::internal(format!("grpc: failed to decompress the received message: {error}")))?;
-    if bytes.len() > bytes_max {
-        return Err(Status::resource_exhausted(format!(
-            "grpc: message after decompression larger than max ({} vs. {bytes_max})",
-            bytes.len()
-        )));
-    }
-    Ok(bytes.into())
-}
-
-#[inline(never)]
-fn compress(message: &[u8]) -> Result<Bytes, Status> {
-    let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
-    let written = encoder.write_all(message).and_then(|()| encoder.finish());
-    written.map(Bytes::from).map_err(|error| Status::internal(format!("grpc: compression failed: {error}")))
-}
-
 /// What comes before the message of an answer.
 pub(crate) fn head(encoding: Encoding) -> Response<()> {
     let mut headers = HeaderMap::with_capacity(2);
@@ -217,7 +189,8 @@ pub(crate) fn head(encoding: Encoding) -> Response<()> {
 
 /// A message with its prefix, in two pieces; the second one may be empty.
 pub(crate) fn frame(message: Bytes, encoding: Encoding) -> Result<[Bytes; 2], Status> {
-    let (flag, message) = if encoding.compresses(&message) { (1, compress(&message)?) } else { (0, message) };
+    let shorter = encoding.compresses(&message).then(|| gzip::shorten(&message)).flatten();
+    let (flag, message) = shorter.map_or((0, message), |shorter| (1, shorter));
     let length = u32::try_from(message.len())
         .map_err(|_| Status::internal("grpc: the response is larger than a message can be"))?;
     let (copied, second) =

@@ -41,7 +41,7 @@ proptest! {
     fn messages_survive_any_cut(message in prop::collection::vec(any::<u8>(), 0..200), cut in 1_usize..210) {
         let got = read(&framed(0, &message), cut, Encoding::Identity, 200).expect("reads");
         prop_assert_eq!(&got[..], &message[..]);
-        let zipped = compress(&message).expect("compresses");
+        let zipped = gzip::compress(&message);
         let got = read(&framed(1, &zipped), cut, Encoding::Gzip, 400).expect("reads");
         prop_assert_eq!(&got[..], &message[..]);
     }
@@ -59,7 +59,7 @@ fn too_large_is_said_as_sdks_expect_it() {
     let status = read(&framed(0, &[0; 11]), 3, Encoding::Identity, 10).expect_err("refused");
     assert_eq!(status.code(), Code::ResourceExhausted);
     assert_eq!(status.message(), "grpc: received message larger than max (11 vs. 10)");
-    let zipped = compress(&[0; 100_000]).expect("compresses");
+    let zipped = gzip::compress(&[0; 50_000]);
     let status = read(&framed(1, &zipped), 99, Encoding::Gzip, 1000).expect_err("refused");
     assert_eq!(status.code(), Code::ResourceExhausted);
     assert!(status.message().starts_with("grpc: message after decompression larger than max"));
