@@ -8,7 +8,7 @@ use std::process::Command;
 use anyhow::{Context as _, Result};
 use clap::ValueEnum;
 
-use crate::{shell, version};
+use crate::{e2e, shell, version};
 
 /// The last commit of the days in which the goals were set.
 const ORIGIN: &str = "0610049";
@@ -23,6 +23,8 @@ pub(crate) enum Part {
     Limits,
     /// All on one workflow, one task queue or one shard; and one long history.
     Hot,
+    /// Workflows of the SDK for Go that are long or wide, beside small ones.
+    Shapes,
     /// A million closed workflows, kept and then removed.
     Closed,
     /// A million tasks in one queue.
@@ -54,6 +56,7 @@ pub(crate) fn bench(parts: &[Part], pairs: u32, binary: Option<PathBuf>) -> Resu
                 ("goals.py", Some(shell::target().join("shipped/floor").into()))
             }
             Part::Hot => ("hot_spots.py", None),
+            Part::Shapes => ("shapes.py", Some(e2e::go_build("./shapes")?.into())),
             Part::Closed => {
                 shell::need("faketime", "--version", &["faketime"])?;
                 shell::say(&format!("its chart will be in {}", charts.display()));
