@@ -35,7 +35,8 @@ pub struct Config {
     pub disowned_keep: Duration,
     /// How often resting tasks and silent sticky queues are looked after. Default 250 ms.
     pub sweep_interval: Duration,
-    /// A queue without pollers and tasks is forgotten after this long. Default 6 min.
+    /// A queue without pollers and tasks is forgotten after this long; when room runs out, one with tasks, too.
+    /// Default 6 min.
     pub idle_unload: Duration,
     /// How long a worker is listed as a poller after its last poll. Default 5 min.
     pub poller_history: Duration,

@@ -302,6 +302,8 @@ pub(crate) struct State {
     pub watched: BTreeSet<Key>,
     /// When all were looked at last.
     tidied: Duration,
+    /// When some had to give way last.
+    cleared: Duration,
     last_number: u64,
 }
 

@@ -288,11 +288,7 @@ impl Dispatch {
         let Some(queue) = self.queues.get_mut(&key) else { return };
         let Some(namespace) = context.namespaces.by_id(key.namespace_id.as_str()) else {
             // This node has not heard of it yet, or it is gone; a worker could not poll it.
-            let until = now + NAMESPACE_RETRY;
-            queue.blocked_until = Some(until);
-            queue.freed = 0;
-            self.blocked.insert((until, key));
-            return;
+            return self.block(key, now + NAMESPACE_RETRY);
         };
         let (places, tasks): (Vec<_>, Vec<_>) =
             queue.waiting.iter().take(tasks_max).map(|(place, task)| (*place, task.reference())).unzip();
@@ -379,8 +375,15 @@ impl Dispatch {
             self.ready.insert(key);
             return;
         }
-        let until = now + context.config.offer_retry;
-        queue.blocked_until = Some(until);
+        self.block(key, now + context.config.offer_retry);
+    }
+
+    /// In the place of an earlier pause: each that ends may bring the next.
+    fn block(&mut self, key: Arc<QueueKey>, until: Instant) {
+        let Some(queue) = self.queues.get_mut(&key) else { return };
+        if let Some(before) = queue.blocked_until.replace(until) {
+            self.blocked.remove(&(before, Arc::clone(&key)));
+        }
         queue.freed = 0;
         self.blocked.insert((until, key));
     }
@@ -396,6 +399,9 @@ impl Dispatch {
         for key in &lost {
             if let Some(queue) = self.queues.get_mut(key) {
                 self.out -= std::mem::take(&mut queue.out);
+                if queue.is_idle() {
+                    self.queues.remove(key);
+                }
             }
         }
         true
@@ -491,6 +497,16 @@ mod tests {
     fn start(dispatch: &mut Dispatch, queue: &str, number: i64) {
         let (run, task) = task(queue, number);
         dispatch.started(&run, TaskKind::Activity, &reference(&run, &task));
+    }
+
+    #[test]
+    fn a_queue_has_one_pause() {
+        let mut dispatch = Dispatch::new();
+        push(&mut dispatch, "q", 0..1);
+        let (key, now) = (dispatch.ready.pop_first().unwrap(), Instant::now());
+        dispatch.block(Arc::clone(&key), now);
+        dispatch.block(Arc::clone(&key), now + NAMESPACE_RETRY);
+        assert!(dispatch.blocked == [(now + NAMESPACE_RETRY, key)].into());
     }
 
     #[test]

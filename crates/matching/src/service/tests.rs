@@ -781,6 +781,25 @@ async fn idle_partitions_are_forgotten() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn queues_that_nobody_polls_give_way_when_room_runs_out() {
+    for config in [Config { partitions_max: 2, ..Config::default() }, Config { tasks_max: 2, ..Config::default() }] {
+        with_config(config, |bed| async move {
+            let deserted = bed.offer(ACT, false, &["r1"]).await.generation;
+            let served = bed.offer(WF, false, &["r2"]).await.generation;
+            pass(300).await;
+            assert_eq!(answer(bed.poll(WF, false, "a").await).await, "r2");
+            bed.offer(WF, false, &["r3"]).await;
+            assert_eq!(bed.offer(ACT, false, &[]).await.generation, deserted);
+            pass(120).await;
+            assert_ne!(bed.offer(ACT, false, &[]).await.generation, deserted, "its shard hears of it");
+            assert_eq!(bed.offer(WF, false, &[]).await.generation, served);
+            assert_eq!(bed.offer(WF, true, &["r4"]).await.accepted, 1, "another queue has room");
+        })
+        .await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_queue_is_watched_only_while_it_waits_for_a_time() {
     with_service(|bed| async move {
         let _parked = bed.poll(WF, false, "a").await;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::{Effects, Slot, State};
 use crate::Config;
 use crate::key::Key;
-use crate::matcher::Input;
+use crate::matcher::{Input, Rank};
 
 const TIDY_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -20,6 +20,12 @@ impl Slot {
 
     fn waits_for_time(&self) -> bool {
         self.matcher.waits_for_time() || self.backlogs.iter().next().is_some() || self.disowned.is_some()
+    }
+
+    /// Nobody has polled for so long. A query, which would be the first in line, has nobody to offer it again.
+    fn is_deserted(&self, time: Duration, now: Duration) -> bool {
+        let has_query = self.matcher.unmatched().next().is_some_and(|(rank, _)| rank == Rank::QUERY);
+        now >= self.loaded + time && !self.matcher.polled_within(time, now) && !has_query
     }
 
     fn is_idle(&self, since: Duration) -> bool {
@@ -50,8 +56,25 @@ impl State {
         self.gone_workers.retain(|_, worker| now < worker.until);
         if now >= self.tidied + TIDY_INTERVAL {
             self.tidy(now, config);
+            all.extend(self.make_room(now, config));
         }
         all
+    }
+
+    /// Only a poll finds out that a task is not wanted any more, so queues whose workers are gone for good would fill
+    /// the node. Their shards hear of the loss and offer again what is still wanted. For that they read all that waits,
+    /// which is why it is rare.
+    fn make_room(&mut self, now: Duration, config: &Config) -> Vec<Effects> {
+        let is_scarce = |count: usize, max: usize| count >= max - max / 4;
+        let is_needed =
+            is_scarce(self.partitions.len(), config.partitions_max) || is_scarce(self.tasks, config.tasks_max);
+        if !is_needed || now < self.cleared + config.idle_unload {
+            return Vec::new();
+        }
+        self.cleared = now;
+        let deserted = self.partitions.iter().filter(|(_, slot)| slot.is_deserted(config.idle_unload, now));
+        let deserted: Vec<Key> = deserted.map(|(key, _)| key.clone()).collect();
+        deserted.iter().map(|key| self.close(key, now)).collect()
     }
 
     fn tidy(&mut self, now: Duration, config: &Config) {
