@@ -64,6 +64,8 @@ pub(super) struct Entry {
     rows_bytes: usize,
     /// The durable wake-up written by this term.
     pub(super) armed: Option<WakeUp>,
+    /// Until there is one: where that from before the run was read is, unless its deadline was put off since.
+    pub(super) presumed: Option<WakeUp>,
     pub(super) soft_armed: Option<Timestamp>,
     pub(super) pending: PendingRow,
     pub(super) is_quarantined: bool,
@@ -83,6 +85,7 @@ impl Entry {
             row_bytes: BTreeMap::new(),
             rows_bytes: 0,
             armed: None,
+            presumed: None,
             soft_armed: None,
             pending: PendingRow::default(),
             is_quarantined: false,

@@ -66,6 +66,7 @@ impl Leader {
             }
             let mut entry = Entry::new(None);
             entry.pending = PendingRow { exists: is_pending(&state), may_list: true, wants_list: false };
+            entry.presumed = self.wake_up_of(&state);
             entry.state = Some(Arc::new(state));
             for (row, value) in decoded {
                 entry.size(row, Some(value.len()));

@@ -186,8 +186,9 @@ impl Leader {
         self.cache.insert(run.clone(), gone);
         self.cache.note_cold(run);
         self.building.after.changed.push((run.clone(), Awaited::End));
-        // Who waits for an update asks again, and learns that it is gone.
+        // Who waits for an update or a query asks again, and learns that it is gone.
         self.updates.remove(run);
+        self.unblock_queries(run);
         Ok(())
     }
 

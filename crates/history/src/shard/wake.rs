@@ -21,8 +21,8 @@ impl Leader {
     pub(super) fn rearm(&mut self, run: &RunKey) {
         let Some(entry) = self.cache.get(run) else { return };
         let Some(state) = &entry.state else { return };
-        let (armed, soft_armed) = (entry.armed, entry.soft_armed);
-        let wanted = state.deadline().map(|at| self.lane_of(state).at(at));
+        let (armed, presumed, soft_armed) = (entry.armed, entry.presumed, entry.soft_armed);
+        let wanted = self.wake_up_of(state);
         let soft_wanted = state.soft_deadline();
         let is_closed = state.delete_after().is_some();
         if soft_wanted != soft_armed {
@@ -40,13 +40,13 @@ impl Leader {
         if is_served {
             return;
         }
-        if let Some(armed) = armed {
-            self.disarm(armed, run);
+        if let Some(before) = armed.or(presumed).filter(|before| *before != wanted) {
+            self.disarm(before, run);
         }
         self.arm(wanted, run);
         let seq = self.next_seq;
         self.cache.update(run, |entry| {
-            entry.armed = Some(wanted);
+            (entry.armed, entry.presumed) = (Some(wanted), None);
             entry.last_seq = seq;
         });
     }
@@ -57,7 +57,7 @@ impl Leader {
         let Some(entry) = self.cache.get(run) else { return };
         let state = entry.state.as_deref();
         let stated = state.and_then(|state| Some(self.lane_of(state).at(state.deadline().or(state.delete_after())?)));
-        let rows: BTreeSet<WakeUp> = [entry.armed, stated].into_iter().flatten().collect();
+        let rows: BTreeSet<WakeUp> = [entry.armed, entry.presumed, stated].into_iter().flatten().collect();
         let soft = entry.soft_armed;
         for wake_up in rows {
             self.disarm(wake_up, run);
@@ -75,6 +75,10 @@ impl Leader {
     pub(super) fn disarm(&mut self, wake_up: WakeUp, run: &RunKey) {
         self.building.delete(timer::key(wake_up, run));
         self.timers.disarm(wake_up, run);
+    }
+
+    pub(super) fn wake_up_of(&self, state: &State) -> Option<WakeUp> {
+        state.deadline().map(|at| self.lane_of(state).at(at))
     }
 
     pub(super) fn lane_of(&self, state: &State) -> Lane {
@@ -128,7 +132,10 @@ impl Leader {
             return Ok(());
         }
         self.cache.update(run, |entry| match due.row {
-            Some(row) => entry.armed = entry.armed.filter(|armed| *armed != row),
+            Some(row) => {
+                [entry.armed, entry.presumed] =
+                    [entry.armed, entry.presumed].map(|known| known.filter(|known| *known != row))
+            }
             None => entry.soft_armed = entry.soft_armed.filter(|at| *at != due.at),
         });
         let state = self.state(run);

@@ -58,6 +58,22 @@ fn everything_goes_after_the_retention_time() {
 }
 
 #[test]
+fn a_far_wake_up_goes_with_a_run_that_was_read_anew() {
+    let mut world = World::new();
+    world.retention = RETENTION;
+    world.live(async |life| {
+        life.client.start("w").await;
+        let task = life.client.poll_workflow(QUEUE).await;
+        life.client.complete(&task, vec![start_timer("t", Duration::from_hours(24 * 365))]).await.unwrap();
+    });
+    world.live(async |life| {
+        life.client.terminate("w").await.unwrap();
+        tokio::time::sleep(RETENTION + MARGIN).await;
+        assert_eq!(rows(life), 0);
+    });
+}
+
+#[test]
 fn requests_are_answered_while_a_flood_of_runs_is_removed() {
     let mut world = World::new();
     world.retention = RETENTION;
