@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
 use base::{Entropy, NodeId, Planted, Reached, Term};
+use futures_util::future::join_all;
 use openraft::SnapshotPolicy;
 use openraft::metrics::RaftMetrics;
 use openraft::rt::WatchReceiver;
@@ -106,10 +107,10 @@ pub enum HostError {
     StateBehindLog { group: GroupId, applied: u64, purged: u64 },
 }
 
-/// Called after an entry is applied to the KV, on every replica, in order; also while a
-/// snapshot of the leader replaces the state, with the index of the snapshot, first with
-/// the deletion of all ranges and then with its pairs. A restart may repeat the last
-/// calls, because the KV may have lost its last writes.
+/// Called after an entry is applied to the KV, on every replica, in order; also when a
+/// snapshot of the leader has replaced the state: once, with the index of the snapshot, the
+/// deletion of all ranges and all pairs. So it is for a state that fits into memory. A restart
+/// may repeat the last calls, because the KV may have lost its last writes.
 pub type ApplyObserver = Arc<dyn Fn(GroupId, u64, &Batch) + Send + Sync>;
 
 /// Runs the groups of one node.
@@ -434,8 +435,8 @@ impl Inner {
             election_timeout_max: ms(config.election_timeout_max),
             max_payload_entries: APPEND_ENTRIES_MAX,
             snapshot_policy: SnapshotPolicy::Never,
-            max_in_snapshot_log_to_keep: config.log_keep_entries,
-            purge_batch_size: (config.log_keep_entries / 8).max(1),
+            // It purges only when `purge` says so.
+            max_in_snapshot_log_to_keep: u64::MAX,
             api_channel_size: Some(CORE_QUEUE),
             notification_channel_size: Some(CORE_QUEUE),
             state_machine_channel_size: Some(MACHINE_QUEUE),
@@ -485,19 +486,13 @@ impl Inner {
             self.stop_groups().await;
             return;
         }
-        for (replica, meta) in moved {
-            let shared = &replica.group.shared;
-            shared.store.durable.send_replace(Some(meta));
+        let purges = moved.into_iter().map(|(replica, meta)| async move {
+            let durable = meta.last_log_id.map_or(0, |id| id.index);
+            replica.group.shared.store.durable.send_replace(Some(meta));
             replica.log.note_committed();
-            if shared.store.copies.need_the_log() {
-                continue;
-            }
-            // Fails only when the group has stopped.
-            shared.raft.trigger().snapshot().await.ok();
-            if let Some(index) = replica.log.behind_last(self.config.log_keep_bytes) {
-                shared.raft.trigger().purge_log(index).await.ok();
-            }
-        }
+            replica.purge(durable, &self.config).await;
+        });
+        join_all(purges).await;
     }
 
     /// The first reason counts.

@@ -86,8 +86,12 @@ fn replace(store: &Store, record: &Record) -> Result<(), io::Error> {
         gone.delete_range(start.clone(), end.clone());
     }
     store.kv.write(gone.clone()).map_err(io::Error::other)?;
-    store.observe(index, &gone);
-    copy_staging(store, index)?;
+    // Who saw a part would take what is missing for deleted.
+    let mut observed = store.observer.is_some().then_some(gone);
+    copy_staging(store, observed.as_mut())?;
+    if let Some(whole) = observed {
+        store.observe(index, &whole);
+    }
     let mut batch = without_staging(store.group);
     batch.put(keys::applied(store.group), record.to_bytes());
     batch.delete(keys::installing(store.group));
@@ -96,7 +100,7 @@ fn replace(store: &Store, record: &Record) -> Result<(), io::Error> {
     store.kv.checkpoint().map_err(io::Error::other)
 }
 
-fn copy_staging(store: &Store, index: u64) -> Result<(), io::Error> {
+fn copy_staging(store: &Store, mut observed: Option<&mut Batch>) -> Result<(), io::Error> {
     let (start, end) = keys::staging_range(store.group);
     let mut scan = Scan::range(start, end, BATCH_PAIRS).up_to_bytes(STAGE_BYTES);
     loop {
@@ -107,8 +111,10 @@ fn copy_staging(store: &Store, index: u64) -> Result<(), io::Error> {
         for (key, value) in pairs {
             batch.put(keys::unstaged(&key), value);
         }
-        store.kv.write(batch.clone()).map_err(io::Error::other)?;
-        store.observe(index, &batch);
+        if let Some(observed) = &mut observed {
+            observed.ops.extend_from_slice(&batch.ops);
+        }
+        store.kv.write(batch).map_err(io::Error::other)?;
     }
 }
 

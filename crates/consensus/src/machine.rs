@@ -26,6 +26,7 @@ use crate::count;
 use crate::host::ApplyObserver;
 use crate::install;
 use crate::keys;
+use crate::purge::Purges;
 use crate::snapshot::{SnapshotBuilder, SnapshotData};
 use crate::types::{Command, Entry, LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
 
@@ -107,6 +108,7 @@ pub(crate) struct Store {
     pub(crate) durable: watch::Sender<Option<SnapshotMeta>>,
     pub(crate) fenced: AtomicU64,
     pub(crate) copies: Arc<Copies>,
+    pub(crate) purges: Purges,
 }
 
 impl Store {
@@ -127,6 +129,7 @@ impl Store {
             durable: watch::Sender::new(None),
             fenced: AtomicU64::new(0),
             copies: Arc::default(),
+            purges: Purges::default(),
         };
         install::recover(&store)?;
         let record = Record::from_bytes(store.kv.get(&keys::applied(group)).map_err(io::Error::other)?)?;

@@ -244,10 +244,16 @@ impl RaftNetworkV2<TypeConfig> for Client {
             let previous = request.prev_log_id;
             let last = request.entries.last().map(|entry| entry.log_id).or(previous);
             let bytes = client.copied_bytes(&request.entries);
+            let reached = request.entries.last().map(|entry| entry.log_id.index);
             let (answer, pace) = (client.append(request, timeout), &client.network.pace);
             async move {
                 let began = Instant::now();
                 let answer = answer.await?;
+                if reached.is_some_and(|index| client.network.store.purges.has_overtaken(index)) {
+                    let (group, node) = (client.network.group, client.target.node.0);
+                    tracing::warn!(group, node, "a follower is slower than the log grows, and gets a copy");
+                    return Err(NetworkError::from_string("the log is not kept any longer").into());
+                }
                 if let Some(bytes) = bytes {
                     pace.spend(bytes, began.elapsed()).await;
                 }

@@ -8,6 +8,7 @@ mod harness;
 mod lease;
 mod majority;
 mod moves;
+mod purge;
 mod recover;
 mod single;
 mod sleep;

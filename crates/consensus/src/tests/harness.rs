@@ -31,6 +31,8 @@ pub(super) struct Net {
     cut: Mutex<BTreeSet<(NodeId, NodeId)>>,
     /// How many more requests of a node arrive, where that is limited.
     left: Mutex<BTreeMap<NodeId, u32>>,
+    /// How long a node takes to answer.
+    slow: Mutex<BTreeMap<NodeId, Duration>>,
     /// How many requests were sent for each group, and their bytes.
     sent: Mutex<BTreeMap<GroupId, (u64, u64)>>,
 }
@@ -47,6 +49,10 @@ impl Net {
     /// Of what the node asks from now on, only so many requests arrive.
     pub(super) fn silence_after(&self, node: u64, requests: u32) {
         self.left.lock().unwrap().insert(NodeId(node), requests);
+    }
+
+    pub(super) fn slow_down(&self, node: u64, by: Duration) {
+        self.slow.lock().unwrap().insert(NodeId(node), by);
     }
 
     /// Counts a request that is sent.
@@ -76,6 +82,7 @@ impl Net {
     pub(super) fn heal(&self) {
         self.cut.lock().unwrap().clear();
         self.left.lock().unwrap().clear();
+        self.slow.lock().unwrap().clear();
     }
 }
 
@@ -109,8 +116,12 @@ impl Transport for Link {
             return Box::pin(async { Err(TransportError::Unreachable("down".to_owned())) });
         };
         let answer = handler.handle(group, request);
+        let delay = net.slow.lock().unwrap().get(&node).copied();
         Box::pin(async move {
             let answer = timeout(deadline, answer).await.unwrap_or_else(|_| Err(lost()));
+            if let Some(delay) = delay {
+                tokio::time::sleep(delay).await;
+            }
             if net.is_cut(node, from) {
                 tokio::time::sleep(deadline).await;
                 return Err(lost());

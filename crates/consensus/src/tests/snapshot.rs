@@ -1,20 +1,19 @@
 //! A follower for whom the log is purged gets the state itself.
 
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use base::{NodeId, Term};
 use bytes::Bytes;
 use openraft::rt::WatchReceiver as _;
-use storage::{Kv, Scan};
+use storage::{Batch, Kv, Scan};
 use tokio::time::timeout;
 
 use super::harness::*;
 use crate::{Config, Group, TransportError, keys};
 
 /// Everything that node `id` stores of the group's state.
-fn state(cluster: &Cluster, id: u64) -> Vec<(Bytes, Bytes)> {
+pub(super) fn state(cluster: &Cluster, id: u64) -> Vec<(Bytes, Bytes)> {
     let (start, end) = range();
     cluster.nodes[&id].kv.scan(&Scan::range(start, end, usize::MAX)).unwrap()
 }
@@ -24,7 +23,7 @@ fn staged(cluster: &Cluster, id: u64) -> usize {
     cluster.nodes[&id].kv.scan(&Scan::range(start, end, usize::MAX)).unwrap().len()
 }
 
-async fn put_many(group: &Group, term: Term, seqs: std::ops::RangeInclusive<u64>, bytes: usize) -> u64 {
+pub(super) async fn put_many(group: &Group, term: Term, seqs: std::ops::RangeInclusive<u64>, bytes: usize) -> u64 {
     let mut last = 0;
     for seq in seqs {
         let value = "x".repeat(bytes);
@@ -72,10 +71,6 @@ async fn large_entries_are_purged_before_they_are_many() {
     let last = put_many(&group, term, 1..=100, 20 << 10).await;
     for id in cluster.up() {
         cluster.group(id).applied(last).await;
-        // The first one makes the state durable, which the next one counts on.
-        cluster.host(id).checkpoint().await;
-        let next = cluster.group(leader).propose(proposal(term, 100 + id, put("key", "value"))).await.unwrap().index;
-        cluster.group(id).applied(next).await;
         cluster.host(id).checkpoint().await;
         let purged = cluster.group(id).shared.raft.wait(Some(PATIENCE));
         // 256 KiB are 13 such entries.
@@ -249,27 +244,20 @@ async fn the_log_waits_for_a_copy_and_not_for_ever() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn observers_see_an_installed_state() {
+async fn observers_see_an_installed_state_all_at_once() {
     let (mut cluster, laggard, _) = with_a_laggard(300, 10).await;
-    static PUTS: AtomicUsize = AtomicUsize::new(0);
-    static RANGES: Mutex<Vec<(Bytes, Bytes)>> = Mutex::new(Vec::new());
-    let observer: crate::ApplyObserver = std::sync::Arc::new(|_, _, batch| {
-        for op in &batch.ops {
-            match op {
-                storage::Op::Put { .. } => drop(PUTS.fetch_add(1, Ordering::Relaxed)),
-                storage::Op::DeleteRange { start, end } => RANGES.lock().unwrap().push((start.clone(), end.clone())),
-                storage::Op::Delete { .. } => {}
-            }
-        }
-    });
+    static SEEN: Mutex<Vec<Batch>> = Mutex::new(Vec::new());
+    let observer: crate::ApplyObserver = std::sync::Arc::new(|_, _, batch| SEEN.lock().unwrap().push(batch.clone()));
     cluster.restart_observed(laggard, Some(observer)).await;
     let (leader, term) = cluster.leader_among(&cluster.up(), Term(0)).await;
     let group = cluster.group(leader);
     let seq = group.next_seq(term).await.unwrap();
-    let last = put_many(&group, term, seq..=seq, 10).await;
+    let last = group.propose(proposal(term, seq, put("early", "2"))).await.unwrap().index;
     cluster.applied_everywhere(last).await;
-    assert_eq!(*RANGES.lock().unwrap(), [(Bytes::from(range().0), Bytes::from(range().1))]);
-    assert!(PUTS.load(Ordering::Relaxed) >= state(&cluster, laggard).len());
+    let mut whole = Batch::default();
+    whole.delete_range(range().0, range().1);
+    state(&cluster, laggard).into_iter().for_each(|(key, value)| whole.put(key, value));
+    assert!(SEEN.lock().unwrap().contains(&whole));
 }
 
 #[tokio::test(start_paused = true)]
