@@ -18,10 +18,14 @@ use tokio::time::{Instant, Sleep, sleep_until};
 
 use crate::types::{METADATA, TypeConfig};
 
-/// Entries that follow others within this time will soon be followed by more.
-const BUSY: Duration = Duration::from_millis(100);
-/// How long they are waited for, and how long they may say nothing of commits.
-const PATIENCE: Duration = Duration::from_millis(20);
+/// How long later entries are waited for, and how long they may say nothing of commits. With many shards those of each are
+/// tens of milliseconds apart even under full load.
+const PATIENCE: Duration = Duration::from_millis(100);
+/// Entries that follow others within this time may well be followed by more.
+const BUSY: Duration = Duration::from_secs(1);
+/// The same two where the follower's state is read.
+const PATIENCE_IF_READ: Duration = Duration::from_millis(20);
+const BUSY_IF_READ: Duration = Duration::from_millis(100);
 
 type Request = AppendEntriesRequest<TypeConfig>;
 
@@ -47,22 +51,23 @@ impl News {
     /// The request, if it is to be sent now.
     pub(crate) fn sift(&mut self, mut request: Request) -> Option<Request> {
         let now = Instant::now();
+        let (patience, busy) = if self.is_read { (PATIENCE_IF_READ, BUSY_IF_READ) } else { (PATIENCE, BUSY) };
         if request.entries.is_empty() && self.is_busy {
             if self.held.is_none() {
-                self.until.as_mut().reset(now + PATIENCE);
+                self.until.as_mut().reset(now + patience);
             }
             self.held = Some(request);
             return None;
         }
         if let Some(last) = request.entries.last() {
-            self.is_busy = self.appended_at.is_some_and(|before| now < before + BUSY);
+            self.is_busy = self.appended_at.is_some_and(|before| now < before + busy);
             self.appended_at = Some(now);
             // Raft says each thing once: only what it is going to surpass may be left out.
             let more_will_come = request.leader_commit < Some(last.log_id);
             if more_will_come && now < self.silent_until && !self.is_read {
                 request.leader_commit = None;
             } else {
-                self.silent_until = now + PATIENCE;
+                self.silent_until = now + patience;
             }
         }
         // This one or a later one says the same.
@@ -129,7 +134,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn one_that_is_read_or_has_little_to_do_hears_of_each() {
-        assert_eq!(told(&mut News::new(METADATA), PATIENCE / 4).await, Vec::from_iter(0..=9));
+        assert_eq!(told(&mut News::new(METADATA), PATIENCE_IF_READ / 4).await, Vec::from_iter(0..=9));
         assert_eq!(told(&mut News::new(SHARD), BUSY).await, Vec::from_iter(0..=10));
     }
 
