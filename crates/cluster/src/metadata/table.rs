@@ -379,8 +379,12 @@ impl Table {
                     self.shards.remove(&u32::from_be_bytes(id));
                 }
             }
-            Some([TASK_QUEUE, ..]) => {
-                self.task_queues.retain(|(namespace_id, name), _| task_queue_key(namespace_id, name) != key);
+            Some([TASK_QUEUE, rest @ ..]) => {
+                if let Some((namespace_id, name)) =
+                    std::str::from_utf8(rest).ok().and_then(|rest| rest.split_once('\0'))
+                {
+                    self.task_queues.remove(&(namespace_id.to_owned(), name.to_owned()));
+                }
             }
             Some([NODE, id @ ..]) => {
                 if let Ok(id) = id.try_into() {
