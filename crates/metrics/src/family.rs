@@ -10,12 +10,12 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::OTHER;
 
 /// Series that one metric may have. What comes later is counted together.
-pub(crate) const SERIES_MAX: usize = 2000;
+pub const SERIES_MAX: usize = 2000;
 
 /// Labels whose values users choose. All others have a few values that the code knows.
 const FREE: [&str; 4] = ["namespace", "taskqueue", "workflowType", "peer"];
 
-pub(crate) type Labels<const N: usize> = [Box<str>; N];
+pub(crate) type Labels<const N: usize> = [Arc<str>; N];
 
 /// Series are found by the hash of their labels. Should two of them ever have the same one,
 /// they are counted as one.
@@ -43,9 +43,7 @@ impl<const N: usize, Cell> Family<N, Cell> {
 
     fn change<T>(&self, change: impl FnOnce(&mut All<N, Cell>) -> T) -> T {
         let _changing = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut series = self.series.load().as_deref().map_or_else(HashMap::default, |all| {
-            all.iter().map(|(hash, (labels, cell))| (*hash, (labels.clone(), Arc::clone(cell)))).collect()
-        });
+        let mut series = self.series.load().as_deref().cloned().unwrap_or_default();
         let result = change(&mut series);
         self.series.store(Some(Arc::new(series)));
         result
@@ -68,7 +66,7 @@ impl<const N: usize, Cell> Family<N, Cell> {
         }
         self.change(|all| {
             let labels = self.place(all, labels);
-            let (_, cell) = all.entry(hash(labels)).or_insert_with(|| (labels.map(Box::from), Arc::new(new())));
+            let (_, cell) = all.entry(hash(labels)).or_insert_with(|| (labels.map(Arc::from), Arc::new(new())));
             Arc::clone(cell)
         })
     }
@@ -91,6 +89,14 @@ impl<const N: usize, Cell> Family<N, Cell> {
         if self.series.load().as_ref().is_some_and(|all| all.keys().any(|hash| !kept.contains(hash))) {
             self.change(|series| series.retain(|hash, _| kept.contains(hash)));
         }
+    }
+
+    /// The same if it is nearly full; what was counted together stays, too.
+    pub(crate) fn make_room(&self, labels: &[[&str; N]]) {
+        let Some(all) = self.series.load_full().filter(|all| all.len() >= SERIES_MAX * 3 / 4) else { return };
+        let known = all.values().map(|(labels, _)| labels.each_ref().map(|label| &**label));
+        let kept: Vec<_> = known.filter(|labels| labels.contains(&OTHER)).chain(labels.iter().copied()).collect();
+        self.keep_only(&kept);
     }
 
     /// In the order of their labels.
@@ -153,6 +159,19 @@ mod tests {
         assert_eq!(count("Poll", OTHER), Some(100));
         assert_eq!(count("Start", OTHER), Some(1), "what the code knows stays apart");
         assert_eq!(count("Poll", "n7"), Some(2), "who was there before stays there");
+    }
+
+    #[test]
+    fn series_that_are_over_go_only_when_room_is_short() {
+        let family = Family::new(["taskqueue"]);
+        let names = || family.all().iter().map(|([name], _)| name.to_string()).collect::<Vec<_>>();
+        add(&family, ["old"]);
+        family.make_room(&[]);
+        assert_eq!(names(), ["old"]);
+        (0..SERIES_MAX).for_each(|number| add(&family, [&format!("q{number}")]));
+        family.make_room(&[["q7"]]);
+        add(&family, ["new"]);
+        assert_eq!(names(), [OTHER, "new", "q7"]);
     }
 
     #[test]

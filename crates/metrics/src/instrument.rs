@@ -32,6 +32,11 @@ impl<const N: usize> Counter<N> {
         Tally(self.family.cell(labels, AtomicU64::default))
     }
 
+    /// Forgets all series but these, if room is short. Not for a counter of which somebody keeps a [`Tally`].
+    pub fn make_room(&self, in_use: &[[&str; N]]) {
+        self.family.make_room(in_use);
+    }
+
     /// Takes over what is counted elsewhere, and only grows there.
     pub fn follow(&self, labels: [&str; N], total: u64) {
         self.family.with(labels, AtomicU64::default, |cell| cell.fetch_max(total, Ordering::Relaxed));

@@ -15,6 +15,7 @@ mod instrument;
 mod render;
 mod table;
 
+pub use family::SERIES_MAX;
 pub use instrument::{Counter, Gauge, Held, Histogram, Level, Meter, Tally, Timer};
 pub use render::{Kind, Metric, Section, render, render_those, sections};
 pub use table::*;

@@ -12,7 +12,8 @@ Every node tells them at `/metrics` of `listen.metrics` (`server start-dev`: see
 format of Prometheus. [Dashboards and alerts](../operations/monitoring.md) are made from the same list.
 
 Names without the prefix `perpetuo_` are those of the official server, with its labels, so that its dashboards find them. A
-metric has at most 2,000 series: what comes later is counted under the namespace, task queue and workflow type `_other_`. The
+metric has at most 2,000 series: what comes later is counted under the namespace, task queue and workflow type `_other_`. When room
+is short, the counts of task queues that are not in use any more are dropped, and the oldest backlogs are those that keep their names. The
 task queues that workers have for themselves are one, `__sticky__`. There is no label for shards; `perpetuo shard list` tells
 them apart. Histograms have the buckets that are named last.
 ";
