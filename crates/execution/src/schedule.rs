@@ -68,6 +68,7 @@ impl Kind for State {
             Command::FinishErrand(errand, outcome) => actions::finish(&mut step, errand, outcome),
             Command::ActionClosed(closed) => actions::closed(&mut step, &closed),
         };
+        actions::keep_workflow_ids(&mut step, self.workflow_id_prefix());
         step.fill_back();
         actions::begin(&mut step);
         Ok(step.finish(reply))

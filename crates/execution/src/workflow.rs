@@ -31,9 +31,9 @@ pub use command::{
 };
 pub use decision::{ActivityTaskStarted, Decision, NewRun, Reply, WorkflowTaskStarted};
 pub use operator::options::{UpdateOptions, check_mask};
-pub use operator::reset::{Excluded, Fork, Rebuild, Rebuilt, Reset};
+pub use operator::reset::{Displace, Excluded, Fork, Rebuild, Rebuilt, Reset};
 pub use runs::errand_request::{ActionClosed, ErrandOutcome, ErrandRequest, StartChild};
-pub use state::reset::{RESETTER_IDENTITY, ResetPoint};
+pub use state::reset::ResetPoint;
 pub use state::{
     ActivityStarted, ActivityTaskRef, Change, Errand, Note, RowKey, Soft, Started, State, Task, UpdateEnd, UpdateStage,
     WorkflowTaskRef, apply,
@@ -101,6 +101,7 @@ pub fn decide(state: &State, command: Command, now: Timestamp, limits: &Limits) 
             step.note(Note::ResetTo { run_id });
             Reply::Empty
         }
+        Command::Displace(command) => reset::displace(&mut step, *command)?,
         Command::SignalByWorkflow(command) => by_workflow::signal(&mut step, *command)?,
         Command::CancelByWorkflow(command) => by_workflow::request_cancel(&mut step, *command)?,
         Command::TerminateByWorkflow(command) => by_workflow::terminate(&mut step, *command)?,

@@ -384,7 +384,7 @@ fn policy(call: &Call) -> ScheduleOverlapPolicy {
 
 fn schedule(call: &Call) -> Schedule {
     let workflow = NewWorkflowExecutionInfo {
-        workflow_id: "w".into(),
+        workflow_id: call.text_or("workflow", "w"),
         workflow_type: Some(WorkflowType { name: "T".into() }),
         ..NewWorkflowExecutionInfo::default()
     };

@@ -39,7 +39,8 @@ pub(crate) fn begin(step: &mut Step<'_>) {
             if may_begin(step, &action) {
                 let number = step.state.progress.starts + 1;
                 step.progress().starts = number;
-                step.progress().starting.push(StartingAction { number, action: Some(action), beside, outcome: None });
+                let start = StartingAction { number, action: Some(action), beside, ..StartingAction::default() };
+                step.progress().starting.push(start);
             } else {
                 was_held = true;
             }
@@ -49,6 +50,15 @@ pub(crate) fn begin(step: &mut Step<'_>) {
         }
         if !was_held {
             return;
+        }
+    }
+}
+
+/// The schedule called its workflows `before` until this step. Those that are starting may be there under that id already.
+pub(crate) fn keep_workflow_ids(step: &mut Step<'_>, before: &str) {
+    if step.state.workflow_id_prefix() != before && !step.state.progress.starting.is_empty() {
+        for start in &mut step.progress().starting {
+            start.former_workflow_id.get_or_insert_with(|| before.to_owned());
         }
     }
 }
@@ -74,9 +84,7 @@ pub(crate) fn finish(step: &mut Step<'_>, errand: Errand, outcome: ErrandOutcome
 /// A workflow has ended. Those that others may run beside count for nothing but what is told of them.
 pub(crate) fn closed(step: &mut Step<'_>, closed: &ActionClosed) -> Reply {
     let id = &closed.execution.workflow_id;
-    let is_starting = |start: &StartingAction| {
-        start.outcome.is_none() && start.action.as_ref().is_some_and(|action| step.state.workflow_id(action) == *id)
-    };
+    let is_starting = |start: &StartingAction| start.outcome.is_none() && step.state.workflow_id(start) == *id;
     if step.state.progress.starting.iter().any(is_starting) {
         return Reply::TooEarly;
     }
@@ -175,14 +183,14 @@ fn settle(step: &mut Step<'_>, number: u64, outcome: Outcome) {
     start.outcome = Some(outcome);
     while step.state.progress.starting.first().is_some_and(|start| start.outcome.is_some()) {
         let start = step.progress().starting.remove(0);
-        if let (Some(Outcome::Started(started)), Some(action)) = (start.outcome, start.action) {
-            record(step, start.number, &action, started, start.beside);
-        }
+        record(step, start);
     }
 }
 
-fn record(step: &mut Step<'_>, number: u64, action: &BufferedAction, started: StartedAction, beside: bool) {
-    let workflow_id = step.state.workflow_id(action);
+/// Unless it was refused.
+fn record(step: &mut Step<'_>, start: StartingAction) {
+    let (workflow_id, number, beside) = (step.state.workflow_id(&start), start.number, start.beside);
+    let (Some(Outcome::Started(started)), Some(action)) = (start.outcome, start.action) else { return };
     let time = |nanos| Some(base::Timestamp::from_nanos(nanos).to_proto());
     let StartedAction { run_id, time: started_time } = started;
     let progress = step.progress();

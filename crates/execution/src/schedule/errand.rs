@@ -66,9 +66,13 @@ impl State {
     }
 
     /// The workflow's id tells the time of the action.
-    pub(crate) fn workflow_id(&self, action: &BufferedAction) -> String {
-        let workflow = self.action().map_or("", |workflow| &workflow.workflow_id);
-        format!("{workflow}-{}", nominal_second(action))
+    pub(crate) fn workflow_id(&self, start: &StartingAction) -> String {
+        let prefix = start.former_workflow_id.as_deref().unwrap_or(self.workflow_id_prefix());
+        format!("{prefix}-{}", nominal_second(&start.action.unwrap_or_default()))
+    }
+
+    pub(crate) fn workflow_id_prefix(&self) -> &str {
+        self.action().map_or("", |workflow| &workflow.workflow_id)
     }
 
     fn start_request(&self, start: &StartingAction) -> Option<wf::StartWorkflowExecutionRequest> {
@@ -83,7 +87,7 @@ impl State {
         fields.insert(STARTED_BY.to_owned(), json(&self.definition.schedule_id));
         Some(wf::StartWorkflowExecutionRequest {
             namespace: self.definition.namespace.clone(),
-            workflow_id: self.workflow_id(action),
+            workflow_id: self.workflow_id(start),
             workflow_type: workflow.workflow_type,
             task_queue: workflow.task_queue,
             input: workflow.input,

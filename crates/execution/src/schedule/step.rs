@@ -94,6 +94,11 @@ impl<'a> Step<'a> {
     /// Goes on with the oldest backfill.
     pub(crate) fn fill_back(&mut self) {
         let Some(times) = self.state.times.clone() else { return };
+        let progress = &self.state.progress;
+        // All that waits is written again with the answer to each start.
+        if !progress.starting.is_empty() && progress.buffered.len() >= BACKFILLED_PER_STEP_MAX {
+            return;
+        }
         let mut left = BACKFILLED_PER_STEP_MAX;
         while left > 0 && self.state.progress.buffered.len() < BUFFERED_MAX / 2 {
             let Some(backfill) = self.state.progress.backfills.first() else { return };

@@ -10,7 +10,7 @@ use temporalio_protos::temporal::api::workflowservice::v1 as wf;
 
 use crate::policy::start_policy::Attach;
 use crate::workflow::operator::options::UpdateOptions;
-use crate::workflow::operator::reset::Reset;
+use crate::workflow::operator::reset::{Displace, Reset};
 use crate::workflow::runs::errand_request::ErrandOutcome;
 use crate::workflow::state::Errand;
 
@@ -229,6 +229,7 @@ pub enum Command {
     FinishReset,
     /// A reset made this run out of the one it is sent to.
     ResetTo(String),
+    Displace(Box<Displace>),
     SignalByWorkflow(Box<ByWorkflow<wf::SignalWorkflowExecutionRequest>>),
     CancelByWorkflow(Box<ByWorkflow<wf::RequestCancelWorkflowExecutionRequest>>),
     TerminateByWorkflow(Box<ByWorkflow<wf::TerminateWorkflowExecutionRequest>>),

@@ -112,6 +112,14 @@ impl<'a> Step<'a> {
         }
     }
 
+    /// Of those that this step has written.
+    pub(crate) fn last_event(&self) -> Option<&HistoryEvent> {
+        self.changes
+            .iter()
+            .rev()
+            .find_map(|change| if let Change::Event(event) = change { Some(&**event) } else { None })
+    }
+
     /// What was decided, once there is nothing more to decide.
     pub(crate) fn finish(mut self, reply: Reply) -> Decision {
         buffer::enforce_limits(&mut self);

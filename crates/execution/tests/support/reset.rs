@@ -1,12 +1,11 @@
 //! The steps of a reset, in the order in which the shard takes them.
 
-use execution::workflow::{Change, Command, Excluded, Fork, RESETTER_IDENTITY, Rebuild, Rebuilt, Reset};
+use execution::workflow::{Change, Command, Displace, Excluded, Fork, Rebuild, Rebuilt, Reset};
 use execution::{Limits, Rejection};
 use temporalio_protos::temporal::api::enums::v1::{
     ResetReapplyExcludeType, ResetReapplyType, WorkflowExecutionStatus as Status,
 };
 use temporalio_protos::temporal::api::history::v1::HistoryEvent;
-use temporalio_protos::temporal::api::workflowservice::v1 as wf;
 
 use super::script::Call;
 use super::world::World;
@@ -28,12 +27,9 @@ pub(crate) fn reset(base: &mut World, call: &Call, run_id: &str) -> Result<Outco
     let mut again: Vec<HistoryEvent> = base.history.iter().filter(|event| event.event_id >= fork).cloned().collect();
     let mut base_changes = base.step(&Command::ResetTo(run_id.to_owned()))?.changes;
     if base.state.status() == Status::Running {
-        let terminate = wf::TerminateWorkflowExecutionRequest {
-            reason: call.text("reason"),
-            identity: RESETTER_IDENTITY.into(),
-            ..Default::default()
-        };
-        base_changes.extend(base.step(&Command::Terminate(Box::new(terminate)))?.changes);
+        let displace =
+            Displace { reason: call.text("reason"), by_chain: base.state.first_execution_run_id().to_owned() };
+        base_changes.extend(base.step(&Command::Displace(Box::new(displace)))?.changes);
         again.extend(base_changes.iter().filter_map(|change| match change {
             Change::Event(event) => Some((**event).clone()),
             _ => None,

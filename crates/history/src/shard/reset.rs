@@ -13,14 +13,14 @@ use std::time::Duration;
 
 use api::Error;
 use execution::workflow::{
-    Change, Command, Excluded, Fork, RESETTER_IDENTITY, Rebuild, Rebuilt, Reply, Reset, State, UpdateOptions,
+    Change, Command, Displace, Excluded, Fork, Rebuild, Rebuilt, Reply, Reset, State, UpdateOptions,
 };
 use temporalio_protos::temporal::api::history::v1::HistoryEvent;
 use temporalio_protos::temporal::api::history::v1::history_event::Attributes;
 use temporalio_protos::temporal::api::workflow::v1::PostResetOperation;
 use temporalio_protos::temporal::api::workflow::v1::post_reset_operation::Variant;
 use temporalio_protos::temporal::api::workflowservice::v1::{
-    ResetWorkflowExecutionRequest, ResetWorkflowExecutionResponse, TerminateWorkflowExecutionRequest,
+    ResetWorkflowExecutionRequest, ResetWorkflowExecutionResponse,
 };
 
 use super::cache::{Entry, EventBatch};
@@ -62,7 +62,7 @@ impl Leader {
             return Err(invalid("Workflow task finish ID must be > 1 && <= workflow last event ID."));
         }
         let operations = operations(request.post_reset_operations.clone())?;
-        if let Some(answer) = self.was_reset(&workflow, &request.request_id)? {
+        if let Some(answer) = self.was_reset(&workflow, |current| current.was_made_by(&request.request_id))? {
             return Ok(answer);
         }
         let current = self.current_of(&workflow)?;
@@ -89,9 +89,13 @@ impl Leader {
     }
 
     /// The answer to a request that was carried out already.
-    pub(super) fn was_reset(&mut self, workflow: &WorkflowKey, request_id: &str) -> Result<Option<Answer>, Fault> {
+    pub(super) fn was_reset(
+        &mut self,
+        workflow: &WorkflowKey,
+        shows_it: impl Fn(&State) -> bool,
+    ) -> Result<Option<Answer>, Fault> {
         let current = self.current_of(workflow)?;
-        Ok(current.filter(|current| self.state(current).was_made_by(request_id)).map(|current| answer(&current)))
+        Ok(current.filter(|current| shows_it(self.state(current))).map(|current| answer(&current)))
     }
 
     /// The current run of the id, loaded, if there is one.
@@ -147,12 +151,8 @@ impl Leader {
     ) -> Result<(Option<Draft>, Option<Draft>), Fault> {
         let mut base = self.draft(&resetting.base)?;
         self.step(&mut base, Command::ResetTo(resetting.new.run.run_id.as_str().to_owned()))?;
-        let terminate = TerminateWorkflowExecutionRequest {
-            reason: reason.to_owned(),
-            identity: RESETTER_IDENTITY.to_owned(),
-            ..TerminateWorkflowExecutionRequest::default()
-        };
-        let terminate = Command::Terminate(Box::new(terminate));
+        let by_chain = resetting.before.first_execution_run_id().to_owned();
+        let terminate = Command::Displace(Box::new(Displace { reason: reason.to_owned(), by_chain }));
         match current.filter(|current| self.state(current).delete_after().is_none()) {
             None => Ok((Some(base), None)),
             Some(current) if *current == base.run => {

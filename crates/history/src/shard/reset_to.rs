@@ -19,7 +19,8 @@ impl Leader {
         let mut request = *request.request.unwrap_or_default();
         let execution = named(request.workflow_execution.clone())?;
         let workflow = caller.workflow(&execution.workflow_id);
-        if let Some(answer) = self.was_reset(&workflow, &request.request_id)? {
+        // A job may come back to a workflow: after a change of leader, and for each of its runs that the query finds.
+        if let Some(answer) = self.was_reset(&workflow, |current| current.follows_reset(&request.request_id))? {
             return Ok(answer);
         }
         let base = self.resolve(&workflow, &execution.run_id)?;

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use api::Error;
-use api::internal::StartBatch;
 use api::internal::history_request::Request;
+use api::internal::{ResetTo, StartBatch};
 use temporalio_protos::temporal::api::batch::v1::{BatchOperationReset, BatchOperationSignal};
 use temporalio_protos::temporal::api::common::v1::{ResetOptions, reset_options};
 use temporalio_protos::temporal::api::enums::v1::{BatchOperationState, EventType};
@@ -13,6 +13,8 @@ use temporalio_protos::temporal::api::workflowservice::v1::start_batch_operation
 
 use crate::children::until;
 use crate::client::{Client, QUEUE, execution, start_timer};
+use crate::reset_children::continue_as_new;
+use crate::resets::reset;
 use crate::world::World;
 
 pub(crate) async fn begin(client: &Client, id: &str, operation: Operation) -> Result<(), Error> {
@@ -130,4 +132,27 @@ fn workflows_are_reset_to_the_task_that_is_asked_for() {
             assert_eq!(same, kept, "{new:?}");
         });
     }
+}
+
+#[test]
+fn a_job_resets_a_workflow_once_even_if_that_continues_as_new() {
+    World::new().live(async |life| {
+        let client = &life.client;
+        let first = client.start("w").await;
+        client.complete(&client.poll_workflow(QUEUE).await, Vec::new()).await.unwrap();
+        let request = wf::ResetWorkflowExecutionRequest {
+            workflow_execution: Some(execution("w", &first)),
+            request_id: "job".into(),
+            ..Default::default()
+        };
+        let of_job = Request::ResetTo(ResetTo { request: Some(Box::new(request)), options: None });
+        let current = async || client.describe("w").await.unwrap().workflow_execution_info.unwrap().execution.unwrap();
+        client.raw("w", of_job.clone()).await.unwrap();
+        client.complete(&client.poll_workflow(QUEUE).await, vec![continue_as_new()]).await.unwrap();
+        let continued = current().await;
+        client.raw("w", of_job).await.unwrap();
+        assert_eq!(current().await, continued);
+        // The request of a client is known only to the run that it made, as at the incumbent.
+        assert_ne!(reset(client, "w", &first, 4, "job").await.unwrap(), continued.run_id);
+    });
 }

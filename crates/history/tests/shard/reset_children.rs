@@ -48,7 +48,7 @@ async fn told(client: &Client, run_id: &str, kind: E) -> A {
     events.into_iter().find(|event| event.event_type() == kind).and_then(|event| event.attributes).unwrap()
 }
 
-fn continue_as_new() -> Command {
+pub(crate) fn continue_as_new() -> Command {
     let attributes = ContinueAsNewWorkflowExecutionCommandAttributes {
         workflow_type: Some(WorkflowType { name: "child".into() }),
         ..Default::default()

@@ -1,5 +1,6 @@
 //! Schedules while power is cut: every time acts, once.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use api::Error;
@@ -9,8 +10,8 @@ use history::VisibleRows;
 use temporalio_protos::temporal::api::common::v1::WorkflowType;
 use temporalio_protos::temporal::api::enums::v1::ScheduleOverlapPolicy as Overlap;
 use temporalio_protos::temporal::api::schedule::v1::{
-    IntervalSpec, Schedule, ScheduleAction, SchedulePatch, SchedulePolicies, ScheduleSpec, TriggerImmediatelyRequest,
-    schedule_action,
+    BackfillRequest, IntervalSpec, Schedule, ScheduleAction, SchedulePatch, SchedulePolicies, ScheduleSpec,
+    TriggerImmediatelyRequest, schedule_action,
 };
 use temporalio_protos::temporal::api::taskqueue::v1::TaskQueue;
 use temporalio_protos::temporal::api::workflow::v1::NewWorkflowExecutionInfo;
@@ -18,6 +19,7 @@ use temporalio_protos::temporal::api::workflowservice::v1 as wf;
 
 use crate::children::until;
 use crate::client::{Client, QUEUE, complete_workflow};
+use crate::resets::reset;
 use crate::world::{Life, World};
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -153,4 +155,49 @@ fn a_repeated_trigger_acts_once_and_a_deleted_schedule_leaves_nothing() {
         assert_eq!(started(life, "of-x").len(), 1);
         assert!(client.describe("x").await.is_ok());
     });
+}
+
+#[test]
+fn a_workflow_that_is_ended_by_the_reset_of_an_earlier_one_is_not_waited_for() {
+    World::new().live(async |life| {
+        let client = &life.client;
+        create(client, "x", Overlap::Skip).await;
+        let running = async || describe(client, "x").await.unwrap().info.unwrap().running_workflows;
+        trigger(client, "x", "first").await;
+        let task = client.poll_workflow(QUEUE).await;
+        until(async || running().await.len() == 1).await;
+        client.complete(&task, vec![complete_workflow()]).await.unwrap();
+        until(async || running().await.is_empty()).await;
+        trigger(client, "x", "second").await;
+        client.complete(&client.poll_workflow(QUEUE).await, Vec::new()).await.unwrap();
+        let earlier = task.workflow_execution.unwrap();
+
+        reset(client, &earlier.workflow_id, "", 4, "of its own chain").await.unwrap();
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        assert_eq!(running().await[0].workflow_id, earlier.workflow_id, "both began in one second");
+        reset(client, &earlier.workflow_id, &earlier.run_id, 4, "of the earlier chain").await.unwrap();
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        assert_eq!(running().await, []);
+    });
+}
+
+#[test]
+fn an_action_of_a_long_backfill_costs_what_one_of_a_short_one_does() {
+    let bytes_each = |actions: u32| {
+        let world = World::new();
+        world.live(async |life| {
+            let client = &life.client;
+            create(client, "x", Overlap::AllowAll).await;
+            let from = Timestamp::from_millis(1_600_000_000_000);
+            let (start_time, end_time) = (Some(from.to_proto()), Some((from + actions * MINUTE).to_proto()));
+            let backfill_request = vec![BackfillRequest { start_time, end_time, ..Default::default() }];
+            let patch = Some(SchedulePatch { backfill_request, ..Default::default() });
+            let request = wf::PatchScheduleRequest { schedule_id: "x".into(), patch, ..Default::default() };
+            client.raw("x", Request::PatchSchedule(request)).await.unwrap();
+            until(async || describe(client, "x").await.unwrap().info.unwrap().action_count >= actions.into()).await;
+        });
+        world.counts.written_bytes.load(Ordering::Relaxed) / actions as usize
+    };
+    let (short, long) = (bytes_each(50), bytes_each(1500));
+    assert!(long <= short * 5 / 4, "{long} bytes beside {short}");
 }

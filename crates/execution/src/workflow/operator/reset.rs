@@ -27,9 +27,12 @@ use temporalio_protos::temporal::api::history::v1::{
     HistoryEvent, WorkflowExecutionUpdateAdmittedEventAttributes, WorkflowTaskFailedEventAttributes,
     WorkflowTaskStartedEventAttributes,
 };
+use temporalio_protos::temporal::api::workflowservice::v1::TerminateWorkflowExecutionRequest;
 
 use crate::workflow::decision::Reply;
 use crate::workflow::draft::draft;
+use crate::workflow::operator::terminate;
+use crate::workflow::state::reset::RESETTER_IDENTITY;
 use crate::workflow::state::{Change, Note, RowKey, State, apply, outgoing, updates};
 use crate::workflow::step::Step;
 use crate::workflow::tasks::workflow_task::{SERVER_IDENTITY, held};
@@ -75,6 +78,14 @@ pub struct Reset {
     pub reason: String,
     /// Of the task's start if that was copied, else 0.
     pub started_event_id: i64,
+}
+
+/// Ends the current run, whose place a reset takes.
+#[derive(Clone, Debug)]
+pub struct Displace {
+    pub reason: String,
+    /// The first run of the chain that is reset.
+    pub by_chain: String,
 }
 
 /// Which events after the fork the new run does not see.
@@ -312,4 +323,20 @@ pub(crate) fn finish(step: &mut Step<'_>) -> Reply {
     workflow_task::schedule(step);
     step.note(Note::ResetFinished);
     Reply::Empty
+}
+
+/// Who waits for the chain goes on waiting for the new run. If that is of another chain, a schedule hears of the end; a
+/// parent does not, as at the incumbent.
+pub(crate) fn displace(step: &mut Step<'_>, command: Displace) -> Result<Reply, Rejection> {
+    let Displace { reason, by_chain } = command;
+    let identity = RESETTER_IDENTITY.to_owned();
+    let reply =
+        terminate::terminate(step, TerminateWorkflowExecutionRequest { reason, identity, ..Default::default() })?;
+    if !step.state.run.schedule_id.is_empty()
+        && step.state.first_execution_run_id() != by_chain
+        && let Some(closing) = step.last_event()
+    {
+        step.note(Note::ChainEnded(Box::new(closing.clone())));
+    }
+    Ok(reply)
 }

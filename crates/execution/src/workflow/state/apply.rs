@@ -207,6 +207,7 @@ fn apply_note(state: &mut State, note: &Note) {
         Note::ActivityRescheduled { .. } | Note::ResetTo { .. } | Note::ResetFinished => reset::note(state, note),
         Note::PauseSet(pause) => pause::set(state, pause.as_deref()),
         Note::DeleteRequested { time } => state.core.delete_time = *time,
+        Note::ChainEnded(event) => outgoing::apply_chain_ended(state, event),
         Note::ChildCopied { initiated_event_id } => outgoing::apply_copied(state, *initiated_event_id),
         Note::ErrandDone { errand } => outgoing::apply_done(state, *errand),
         Note::SpeculativeWritten { deadline, started } => speculative_written(state, *deadline, *started),

@@ -110,6 +110,8 @@ pub enum Note {
     ResetTo {
         run_id: String,
     },
+    /// This closing event is reported after all: the reset that it is due to goes on with another chain.
+    ChainEnded(Box<HistoryEvent>),
     /// All that a reset does to the new run is one transition.
     ResetFinished,
     /// The run is paused, or goes on.

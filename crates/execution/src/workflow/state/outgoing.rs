@@ -146,6 +146,11 @@ pub(crate) fn apply_close(state: &mut State, event: &HistoryEvent) {
     index(state);
 }
 
+pub(crate) fn apply_chain_ended(state: &mut State, event: &HistoryEvent) {
+    state.outgoing.report = Some(Arc::new(event.clone()));
+    state.outgoing.errands.insert_mut(Errand::Report);
+}
+
 /// The run ends because a reset made another one.
 fn is_reset(event: &HistoryEvent) -> bool {
     matches!(&event.attributes, Some(Attributes::WorkflowExecutionTerminatedEventAttributes(a)) if a.identity == RESETTER_IDENTITY)

@@ -5,7 +5,7 @@ use base::Timestamp;
 use crate::workflow::state::{Note, State, activities, held, reset_point};
 
 /// Who terminates the current run.
-pub const RESETTER_IDENTITY: &str = "history-resetter";
+pub(crate) const RESETTER_IDENTITY: &str = "history-resetter";
 
 /// The incumbent rebuilds a run in one transaction and goes on with it in a second one.
 const TRANSITIONS: i64 = 2;
@@ -46,7 +46,14 @@ impl State {
     /// Whether a reset with this request id made this run.
     #[must_use]
     pub fn was_made_by(&self, request_id: &str) -> bool {
-        !request_id.is_empty() && (self.run.reset_request_id == request_id || self.run.request_id == request_id)
+        self.run.reset_time != 0 && self.follows_reset(request_id)
+            || !request_id.is_empty() && self.run.request_id == request_id
+    }
+
+    /// Whether it made this run, or one that this run follows on.
+    #[must_use]
+    pub fn follows_reset(&self, request_id: &str) -> bool {
+        !request_id.is_empty() && self.run.reset_request_id == request_id
     }
 }
 

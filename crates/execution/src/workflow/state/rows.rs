@@ -344,6 +344,7 @@ fn rows_of_note(note: &Note, rows: &mut Vec<RowKey>) {
         | Note::StartKept(_)
         | Note::SpeculativeWritten { .. } => rows.push(RowKey::Core),
         Note::UpdateForgotten { id } => rows.push(RowKey::Update(id.clone())),
+        Note::ChainEnded(_) => rows.push(RowKey::Report),
         Note::ChildCopied { initiated_event_id } => rows.push(RowKey::Child(*initiated_event_id)),
         Note::ErrandDone { errand } => rows.extend(outgoing::rows_of_done(*errand)),
         Note::ActivityStarted(started) => rows.extend([RowKey::Core, RowKey::Activity(started.scheduled_event_id)]),
