@@ -14,6 +14,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use archive::{Archive, StoreError};
+use base::NamespaceId;
 use bytes::Bytes;
 use temporalio_protos::temporal::api::enums::v1::ArchivalState;
 use tokio::task::{JoinError, JoinSet};
@@ -43,6 +44,10 @@ pub(super) struct Archival {
     /// After a failure.
     resume_at: Option<Instant>,
     pause: Duration,
+    /// Whose uploads have failed since the last pause began. Runs of others do not wait for its end.
+    failing: BTreeSet<NamespaceId>,
+    /// What those had in the queue. It goes on there after the pause, or the same few would be tried for ever.
+    parked: VecDeque<(u64, RunKey)>,
 }
 
 /// What is to be written before a run may go. Both: nothing.
@@ -63,6 +68,8 @@ impl Archival {
             under_way: BTreeSet::new(),
             resume_at: None,
             pause: Duration::ZERO,
+            failing: BTreeSet::new(),
+            parked: VecDeque::new(),
         }
     }
 
@@ -74,13 +81,23 @@ impl Archival {
         }
     }
 
+    fn park(&mut self, seq: u64, run: RunKey) {
+        if self.parked.len() < QUEUE_MAX { self.parked.push_back((seq, run)) } else { self.leave(seq) }
+    }
+
+    fn resume(&mut self) {
+        if self.resume_at.take_if(|at| *at <= Instant::now()).is_some() {
+            std::mem::take(&mut self.parked).into_iter().for_each(|(seq, run)| self.push(seq, run));
+        }
+    }
+
     fn leave(&mut self, seq: u64) {
         self.left = self.left.max(Some(seq));
     }
 
-    /// A scan is under way, or one would find all that was left.
+    /// A scan is under way, or one would find all that was left. Not in a pause, when it would find the same again and again.
     fn wants_rows(&self, applied_seq: u64) -> bool {
-        self.scan.is_some() || self.left.is_some_and(|seq| seq <= applied_seq)
+        (self.scan.is_some() || self.left.is_some_and(|seq| seq <= applied_seq)) && !self.is_paused()
     }
 
     fn is_paused(&self) -> bool {
@@ -111,10 +128,7 @@ impl Leader {
 
     /// One slice of the work. Says whether there may be more.
     pub(super) fn archive(&mut self) -> Result<bool, Stop> {
-        if self.archival.is_paused() {
-            return Ok(false);
-        }
-        self.archival.resume_at = None;
+        self.archival.resume();
         if self.archival.queue.is_empty() && self.archival.wants_rows(self.applied_seq) {
             self.find_expired()?;
         }
@@ -122,6 +136,10 @@ impl Leader {
             && self.building.deletions < self.context.config.deletions_per_batch_max
             && let Some((seq, run)) = self.archival.queue.pop_front()
         {
+            if self.archival.resume_at.is_some() && self.archival.failing.contains(&run.workflow.namespace_id) {
+                self.archival.park(seq, run);
+                continue;
+            }
             if seq > self.applied_seq {
                 self.archival.queue.push_front((seq, run));
                 return Ok(false);
@@ -192,7 +210,9 @@ impl Leader {
             self.pause_archival(&run, &error);
             return Ok(());
         }
-        self.archival.pause = Duration::ZERO;
+        if self.archival.failing.remove(&run.workflow.namespace_id) {
+            self.archival.pause = Duration::ZERO;
+        }
         self.begin();
         let gone = self.load(&run).and_then(|exists| {
             if exists && self.state(&run).next_event_id() != next_event_id {
@@ -221,9 +241,12 @@ impl Leader {
     /// Those that are under way may fail, too; only the first failure makes the pause longer.
     fn pause_archival(&mut self, run: &RunKey, error: &StoreError) {
         self.archival.leave(0);
+        let namespace_id = run.workflow.namespace_id.clone();
         if self.archival.is_paused() {
+            self.archival.failing.insert(namespace_id);
             return;
         }
+        self.archival.failing = [namespace_id].into();
         let config = &self.context.config;
         let pause = (self.archival.pause * 2).clamp(config.archive_retry_min, config.archive_retry_max);
         self.archival.pause = pause;

@@ -128,3 +128,29 @@ fn a_run_that_is_deleted_while_it_waits_leaves_nothing() {
         all_gone(life).await;
     });
 }
+
+#[test]
+fn an_archive_that_fails_does_not_hold_up_another_namespace() {
+    let (world, store) = world();
+    world.live(async |life| {
+        life.change_namespace(archived).await;
+        let nowhere = |namespace: &mut Namespace| {
+            archived(namespace);
+            namespace.config.history_archival_uri = "memory:/nowhere".to_owned();
+        };
+        let other = life.other_namespace(nowhere).await;
+        for id in (0..600).map(|number| format!("w{number}")) {
+            other.start(&id).await;
+            other.terminate(&id).await.unwrap();
+        }
+        tokio::time::sleep(LONG).await;
+        for number in 0..5 {
+            close(life, &format!("w{number}")).await;
+            tokio::time::sleep(RETENTION + Duration::from_secs(5)).await;
+            assert_eq!(store.objects().len(), 2 * (number + 1));
+        }
+        life.other_namespace(archived).await;
+        all_gone(life).await;
+        assert_eq!(store.objects().len(), 2 * 605);
+    });
+}

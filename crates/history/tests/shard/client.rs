@@ -29,6 +29,7 @@ use crate::matching::FakeMatching;
 
 pub(crate) const QUEUE: &str = "queue";
 
+#[derive(Clone)]
 pub(crate) struct Client {
     router: Router,
     matching: Arc<FakeMatching>,

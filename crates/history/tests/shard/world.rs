@@ -137,7 +137,7 @@ impl World {
             listen: None,
             shards: 2,
             consensus: consensus::Config::default(),
-            namespaces: vec!["default".into()],
+            namespaces: vec!["default".into(), "other".into()],
             namespace_retention: self.retention,
             clock_skew_max: Duration::from_millis(500),
             balance_interval: None,
@@ -192,8 +192,20 @@ impl Life {
     }
 
     pub(crate) async fn change_namespace(&self, change: impl FnOnce(&mut Namespace)) {
+        self.change_named("default", change).await;
+    }
+
+    /// A client of a second namespace, which is changed first.
+    pub(crate) async fn other_namespace(&self, change: impl FnOnce(&mut Namespace)) -> Client {
+        self.change_named("other", change).await;
+        let mut client = self.client.clone();
+        self.node.namespaces().by_name("other").unwrap().id.as_str().clone_into(&mut client.namespace_id);
+        client
+    }
+
+    async fn change_named(&self, name: &str, change: impl FnOnce(&mut Namespace)) {
         let namespaces = self.node.namespaces();
-        let mut namespace = (*namespaces.by_name("default").unwrap()).clone();
+        let mut namespace = (*namespaces.by_name(name).unwrap()).clone();
         let version = namespace.version;
         change(&mut namespace);
         let deadline = Instant::now() + Duration::from_secs(10);
