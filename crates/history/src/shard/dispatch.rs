@@ -358,6 +358,10 @@ impl Dispatch {
             Ok(MatchingResponse { response: Some(Response::Offer(answer)) }) => {
                 let accepted = usize::try_from(answer.accepted).unwrap_or(usize::MAX).min(sent.len());
                 metrics::TASK_REQUESTS.add([count::task_name(key.kind), count::TRANSFER], accepted as u64);
+                if !sent.is_empty() {
+                    // Its credit says nothing of tasks with a priority of their own.
+                    queue.room = Some((answer.credit as usize).max(2 * accepted));
+                }
                 (accepted, Some(answer.generation))
             }
             Ok(_) => (0, None),
@@ -389,8 +393,9 @@ impl Dispatch {
             }
         }
         self.wants_more |= queue.wants_more();
-        queue.was_refused = accepted < sent.len();
-        if !queue.was_refused && queue.blocked_until.is_none() {
+        if accepted < sent.len() {
+            queue.room = Some(0);
+        } else if queue.blocked_until.is_none() {
             self.ready.insert(key);
             return;
         }

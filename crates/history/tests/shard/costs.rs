@@ -116,8 +116,12 @@ fn a_backlog_is_not_sent_again_and_again_to_a_queue_that_is_full() {
         tokio::time::sleep(Duration::from_secs(10)).await;
         let idle = life.matching.refused() - before;
         assert!(idle <= 2 * 100, "{idle} were refused, while two shards asked ten times a second");
-        for _ in 0..TASKS {
+        for taken in 0..TASKS {
             life.client.poll_workflow(QUEUE).await;
+            if taken < 100 {
+                // So few start of each shard where there are many.
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
         }
         let taking = life.matching.refused() - before - idle;
         assert!(taking <= 2 * TASKS, "{taking} were refused");

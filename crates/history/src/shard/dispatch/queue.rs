@@ -45,8 +45,8 @@ pub(super) struct Queue {
     pub(super) blocked_until: Option<Instant>,
     /// Starts of its tasks since matching last refused some.
     pub(super) freed: usize,
-    /// Matching did not take all of the last offer.
-    pub(super) was_refused: bool,
+    /// For how many more matching may have room, by its answer to the last offer.
+    pub(super) room: Option<usize>,
     /// Accepted by matching and not started yet, by count.
     pub(super) out: usize,
     /// Under which load of the partition those were accepted.
@@ -68,9 +68,9 @@ impl Queue {
     }
 
     /// What is refused was copied and sent in vain. A partition that was full has room for what was started since, of
-    /// this shard and of others; should it take all, a whole offer follows at once.
+    /// this shard and of others; should it take all, a larger offer follows at once.
     pub(super) fn worth_offering(&self) -> usize {
-        if self.was_refused { 2 * self.freed + 1 } else { usize::MAX }
+        self.room.map_or(usize::MAX, |room| room.saturating_add(2 * self.freed + 1))
     }
 
     /// Leaves a new task to the PENDING rows if it comes after some that are there only, and says so.
