@@ -22,7 +22,8 @@ pub struct Config {
     /// Of the node: runs kept in memory that are closed, deleted or far back in a backlog, for those who wait
     /// for their end or read them.
     pub cache_cold_runs_max: usize,
-    /// Of the node: bytes of state and of recent history kept in memory, by estimate.
+    /// Of the node: bytes of state and of recent history kept in memory, by estimate. As much again is lent for large
+    /// runs that are in use. Schedules have half as much, and so have batch jobs.
     pub cache_bytes_max: usize,
     /// Bytes of recent history kept with a run, for workers that follow it.
     pub cache_history_bytes_max: usize,

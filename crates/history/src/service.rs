@@ -22,7 +22,7 @@ use tokio::task::{JoinError, JoinSet};
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-use crate::shard::{self, Answer, Ask, Context, Input, Link, QueryQueue};
+use crate::shard::{self, Answer, Ask, Budget, Context, Input, Link, QueryQueue};
 use crate::{Config, ConfigError, error};
 
 /// How long a request waits for a leader that is about to be ready, before the router asks
@@ -45,6 +45,7 @@ pub struct Service {
 /// What the shards of a node share.
 struct Common {
     config: Config,
+    budget: Arc<Budget>,
     kv: Arc<dyn Kv>,
     router: Router,
     namespaces: Namespaces,
@@ -84,6 +85,7 @@ impl Service {
         entropy: Arc<dyn Entropy>,
     ) -> Result<Self, ConfigError> {
         config.validate()?;
+        let budget = Budget::new(&config);
         let config = config.per_shard(hosted.shards_of_cluster());
         let inner = Inner {
             shards: RwLock::default(),
@@ -91,7 +93,7 @@ impl Service {
             router: router.clone(),
             namespaces: namespaces.clone(),
         };
-        let common = Common { config, kv, router, namespaces, clock, entropy };
+        let common = Common { config, budget, kv, router, namespaces, clock, entropy };
         let (stop, handle) = (CancellationToken::new(), Handle { inner: Arc::new(inner) });
         let mut service = Self { hosted, common, new: Vec::new(), stop, handle };
         service.follow();
@@ -139,12 +141,13 @@ impl Service {
             if shards.iter().any(|known| known.group.is(&group)) {
                 continue;
             }
-            let Common { config, kv, router, namespaces, clock, entropy } = &self.common;
+            let Common { config, budget, kv, router, namespaces, clock, entropy } = &self.common;
             let context = Context {
                 shard,
                 cells,
                 group: group.clone(),
                 config: config.clone(),
+                budget: Arc::clone(budget),
                 kv: Arc::clone(kv),
                 router: router.clone(),
                 namespaces: namespaces.clone(),

@@ -58,6 +58,7 @@ use storage::Kv;
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
+pub(crate) use cache::Budget;
 use cache::Cache;
 pub(crate) use input::{Answer, Ask, Input, Progress, QueryDispatch, QueryOutcome, QueryQueue, UpdateWait};
 use leader::{Ended, Leader, Stop};
@@ -75,6 +76,7 @@ pub(crate) struct Context {
     pub(crate) cells: CellRange,
     pub(crate) group: Group,
     pub(crate) config: Config,
+    pub(crate) budget: Arc<Budget>,
     pub(crate) kv: Arc<dyn Kv>,
     pub(crate) router: Router,
     pub(crate) namespaces: Namespaces,

@@ -177,6 +177,7 @@ fn configure(options: &mut Options, seed: u64) {
         options.history.errands_max = rng.random_range(2..6);
         options.history.timers_max = rng.random_range(2..6);
         options.history.cache_cold_runs_max = 0;
+        options.history.cache_bytes_max = 32 << 10;
     }
 }
 

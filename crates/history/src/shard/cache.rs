@@ -5,6 +5,9 @@
 //! nothing that lives in memory alone; otherwise a reload would show the past. Only a full cache gives up
 //! updates that no worker takes and nobody waits for: while workers are away there is no end to them.
 
+mod budget;
+mod loans;
+
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::mem;
 use std::sync::Arc;
@@ -13,6 +16,9 @@ use base::Timestamp;
 use bytes::Bytes;
 use execution::workflow::{RowKey, State};
 
+pub(crate) use self::budget::Budget;
+use self::budget::Share;
+use self::loans::Loans;
 use crate::Config;
 use crate::run::{RunKey, WorkflowKey};
 use crate::table::timer::WakeUp;
@@ -24,10 +30,17 @@ const EVICTION_PROBES: usize = 32;
 const COLD_PROBES_MAX: usize = 1024;
 /// A larger run is kept although a task of it waits for long. It may have many more, and would be read again for each.
 const SMALL_BYTES_MAX: usize = 32 << 10;
+/// A run that takes more than one such part of the cache is large, and borrows its room.
+const LARGE_PARTS: usize = 8;
 /// What an entry costs beside its rows.
 const ENTRY_BYTES: usize = 2048;
 /// A row in memory is larger than its encoding.
 const ROW_FACTOR: usize = 4;
+
+/// About what an execution takes whose rows have so many bytes.
+pub(super) fn in_memory(rows_bytes: usize) -> usize {
+    ENTRY_BYTES + ROW_FACTOR * rows_bytes
+}
 
 /// The events of one decision.
 #[derive(Clone, Debug)]
@@ -125,7 +138,14 @@ impl Entry {
 
     fn bytes(&self) -> usize {
         let admitted = self.state.as_deref().map_or(0, State::admitted_bytes);
-        ENTRY_BYTES + self.recent_bytes + admitted + ROW_FACTOR * self.rows_bytes
+        in_memory(self.rows_bytes) + self.recent_bytes + admitted
+    }
+
+    fn is_worth_a_loan(&self) -> bool {
+        self.state.as_ref().is_some_and(|state| {
+            // One that has ended may have thousands of children to close.
+            (state.delete_after().is_none() || self.pending.exists) && !state.has_stalled_updates()
+        })
     }
 
     fn may_go(&self, applied_seq: u64) -> bool {
@@ -144,6 +164,7 @@ struct Current {
 }
 
 pub(super) struct Cache {
+    /// This and `bytes_max` hold on a node that leads all shards; on another, `share` is more.
     runs_max: usize,
     cold_runs_max: usize,
     bytes_max: usize,
@@ -152,6 +173,8 @@ pub(super) struct Cache {
     /// Those that came first go first, unless they were used meanwhile.
     order: BTreeMap<u64, RunKey>,
     bytes: usize,
+    share: Share,
+    loans: Loans,
     clock: u64,
     /// Runs that hardly anybody will ask for, oldest first. Some may be gone.
     cold: VecDeque<RunKey>,
@@ -163,7 +186,7 @@ pub(super) struct Cache {
 }
 
 impl Cache {
-    pub(super) fn new(config: &Config) -> Self {
+    pub(super) fn new(config: &Config, budget: &Arc<Budget>) -> Self {
         Self {
             runs_max: config.cache_runs_max,
             cold_runs_max: config.cache_cold_runs_max,
@@ -171,6 +194,8 @@ impl Cache {
             runs: HashMap::default(),
             order: BTreeMap::new(),
             bytes: 0,
+            share: budget.share(),
+            loans: budget.loans(),
             clock: 0,
             cold: VecDeque::new(),
             newly_inserted: 0,
@@ -218,8 +243,23 @@ impl Cache {
         let entry = self.runs.get_mut(run).expect("callers load the run first");
         let before = entry.bytes();
         let result = change(entry);
-        self.bytes = self.bytes + entry.bytes() - before;
+        let after = entry.bytes();
+        self.bytes = self.bytes + after - before;
+        if self.is_large(before.max(after)) {
+            self.fit_loan(run);
+        }
         result
+    }
+
+    fn is_large(&self, bytes: usize) -> bool {
+        bytes > self.bytes_max / LARGE_PARTS
+    }
+
+    fn fit_loan(&mut self, run: &RunKey) {
+        match self.runs.get(run).filter(|entry| self.is_large(entry.bytes()) && entry.is_worth_a_loan()) {
+            Some(entry) => self.loans.borrow(run, entry.bytes()),
+            None => self.loans.give_back(run),
+        }
     }
 
     pub(super) fn insert(&mut self, run: RunKey, mut entry: Entry) {
@@ -229,6 +269,9 @@ impl Cache {
         entry.place = self.clock;
         self.bytes += entry.bytes();
         self.order.insert(self.clock, run.clone());
+        if self.is_large(entry.bytes()) && entry.is_worth_a_loan() {
+            self.loans.borrow(&run, entry.bytes());
+        }
         self.runs.insert(run, Box::new(entry));
     }
 
@@ -266,15 +309,22 @@ impl Cache {
         applied_seq: u64,
         mut give_up: impl FnMut(&RunKey) -> bool,
     ) -> Vec<(RunKey, Arc<State>)> {
-        let mut unlisted = Vec::new();
+        let mut unlisted = self.end_idle_loans(applied_seq);
         let mut probes = EVICTION_PROBES.max(mem::take(&mut self.newly_inserted));
-        while (self.runs.len() > self.runs_max || self.bytes > self.bytes_max) && probes > 0 {
+        let (runs, bytes) = self.share.runs_and_bytes();
+        let (runs_max, bytes_max) = (self.runs_max.max(runs), self.bytes_max.max(bytes));
+        while (self.runs.len() > runs_max || self.bytes - self.loans.bytes() > bytes_max) && probes > 0 {
             let Some((_, run)) = self.order.pop_first() else { break };
+            // Its going would make no room.
+            let is_lent = self.runs.len() <= runs_max && self.loans.has(&run);
             let entry = self.runs.get_mut(&run).expect("every place has its entry");
             // That is no probe: it happens once for each use at most.
-            let was_used = mem::take(&mut entry.was_used);
+            let was_used = !is_lent && mem::take(&mut entry.was_used);
             probes -= usize::from(!was_used);
-            if was_used || !(entry.may_go(applied_seq) || entry.may_go_but_for_updates(applied_seq) && give_up(&run)) {
+            if is_lent
+                || was_used
+                || !(entry.may_go(applied_seq) || entry.may_go_but_for_updates(applied_seq) && give_up(&run))
+            {
                 self.clock += 1;
                 entry.place = self.clock;
                 self.order.insert(self.clock, run);
@@ -304,6 +354,16 @@ impl Cache {
         unlisted
     }
 
+    /// Their runs leave, or they would push out others now.
+    fn end_idle_loans(&mut self, applied_seq: u64) -> Vec<(RunKey, Arc<State>)> {
+        let mut due = self.loans.due();
+        due.retain(|run| {
+            let entry = self.runs.get_mut(run).expect("a loan ends with its entry");
+            !mem::take(&mut entry.was_used) && entry.may_go(applied_seq)
+        });
+        due.into_iter().filter_map(|run| self.let_go(run)).collect()
+    }
+
     /// With its state, if its PENDING row wants a list.
     fn let_go(&mut self, run: RunKey) -> Option<(RunKey, Arc<State>)> {
         let entry = self.remove(&run).filter(|entry| entry.pending.wants_list)?;
@@ -314,6 +374,7 @@ impl Cache {
         let entry = self.runs.remove(run)?;
         self.order.remove(&entry.place);
         self.bytes -= entry.bytes();
+        self.loans.give_back(run);
         Some(entry)
     }
 }
@@ -330,9 +391,27 @@ mod tests {
         (0..runs).filter(|number| cache.contains(&run(*number))).collect()
     }
 
+    fn alone(config: &Config) -> Cache {
+        Cache::new(config, &Budget::new(config))
+    }
+
+    #[test]
+    fn the_fewer_shards_a_node_leads_the_more_each_keeps() {
+        let config = Config { cache_runs_max: 600, ..Config::default() };
+        let (budget, config) = (Budget::new(&config), config.per_shard(64));
+        let mut cache = Cache::new(&config, &budget);
+        let mut kept_beside = |others| {
+            let _others: Vec<_> = (0..others).map(|_| Cache::new(&config, &budget)).collect();
+            (0..1000).for_each(|number| cache.insert(run(number), Entry::new(Some(Arc::default()))));
+            cache.evict(0, |_| false);
+            kept(&cache, 1000).len()
+        };
+        assert_eq!([63, 2, 0].map(&mut kept_beside), [64, 200, 600]);
+    }
+
     #[test]
     fn as_many_go_in_a_turn_as_have_come() {
-        let mut cache = Cache::new(&Config { cache_runs_max: 200, cache_cold_runs_max: 2, ..Config::default() });
+        let mut cache = alone(&Config { cache_runs_max: 200, cache_cold_runs_max: 2, ..Config::default() });
         for number in 0..500 {
             cache.insert(run(number), Entry::new(Some(Arc::default())));
         }
@@ -348,7 +427,7 @@ mod tests {
     #[test]
     fn small_runs_whose_tasks_are_left_go_a_piece_at_a_time() {
         const RUNS: usize = 2 * COLD_PROBES_MAX;
-        let mut cache = Cache::new(&Config { cache_cold_runs_max: 0, ..Config::default() });
+        let mut cache = alone(&Config { cache_cold_runs_max: 0, ..Config::default() });
         for number in 0..=RUNS {
             let mut entry = Entry::new(Some(Arc::default()));
             entry.pending = PendingRow::EMPTY;
@@ -362,7 +441,7 @@ mod tests {
 
     #[test]
     fn cold_runs_that_cannot_go_are_not_listed_without_end() {
-        let mut cache = Cache::new(&Config { cache_runs_max: 3, cache_cold_runs_max: 2, ..Config::default() });
+        let mut cache = alone(&Config { cache_runs_max: 3, cache_cold_runs_max: 2, ..Config::default() });
         let mut entry = Entry::new(Some(Arc::default()));
         entry.last_seq = 9;
         cache.insert(run(0), entry);
@@ -375,7 +454,7 @@ mod tests {
 
     #[test]
     fn what_was_used_stays_longer() {
-        let mut cache = Cache::new(&Config { cache_runs_max: 3, ..Config::default() });
+        let mut cache = alone(&Config { cache_runs_max: 3, ..Config::default() });
         let come = |cache: &mut Cache, numbers: std::ops::Range<usize>| {
             numbers.for_each(|number| cache.insert(run(number), Entry::new(Some(Arc::default()))));
             cache.evict(0, |_| false);
@@ -390,7 +469,7 @@ mod tests {
 
     #[test]
     fn closed_runs_go_before_open_ones() {
-        let mut cache = Cache::new(&Config { cache_cold_runs_max: 2, ..Config::default() });
+        let mut cache = alone(&Config { cache_cold_runs_max: 2, ..Config::default() });
         for number in 0..6 {
             let mut entry = Entry::new(Some(Arc::default()));
             // The last write to run 2 is not applied yet.

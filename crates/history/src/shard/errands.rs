@@ -9,6 +9,8 @@
 //! One errand per initiating event is under way at a time. What is sent is read from the
 //! run's state when it is sent; an errand that is not wanted any more is dropped then.
 
+mod refill;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use api::Error;
@@ -20,6 +22,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use tokio::time::Instant;
 
+use self::refill::Refill;
 use super::count;
 use super::kinds::Kind;
 use super::leader::{Fault, Leader, Stop};
@@ -110,12 +113,20 @@ pub(super) enum Origin {
 }
 
 #[derive(Default)]
+struct Line {
+    waiting: VecDeque<Lane>,
+    under_way: usize,
+}
+
+#[derive(Default)]
 pub(super) struct Errands {
     entries: BTreeMap<Lane, Entry>,
-    waiting: VecDeque<Lane>,
+    new: Line,
+    repeated: Line,
     paused: BTreeSet<(Instant, Lane)>,
+    /// Since the last refill began, one was left to its row.
     overflowed: bool,
-    under_way: usize,
+    refill: Option<Refill>,
     pub(super) tries: FuturesUnordered<BoxFuture<'static, Tried>>,
 }
 
@@ -138,12 +149,27 @@ impl Errands {
         let repeated = origin == Origin::Found;
         let entry = Entry { errand, place: Place::Waiting, tries: 0, repeated, next: None };
         self.entries.insert(lane.clone(), entry);
-        self.waiting.push_back(lane);
+        self.line(repeated).waiting.push_back(lane);
     }
 
-    /// Whether the PENDING rows must be read again; asked when there is room.
-    pub(super) fn take_overflow(&mut self, errands_max: usize) -> bool {
-        self.entries.len() < errands_max / 2 && std::mem::take(&mut self.overflowed)
+    fn line(&mut self, repeated: bool) -> &mut Line {
+        if repeated { &mut self.repeated } else { &mut self.new }
+    }
+
+    /// Whose turn it is. Repetitions have half of the places at most: each may wait for seconds at a shard that is away.
+    fn next(&mut self, in_flight_max: usize) -> Option<Lane> {
+        if self.new.under_way + self.repeated.under_way >= in_flight_max {
+            return None;
+        }
+        let repeats = self.repeated.under_way < in_flight_max.div_ceil(2) && !self.repeated.waiting.is_empty();
+        self.line(repeats).waiting.pop_front()
+    }
+
+    fn sent(&mut self, lane: &Lane) {
+        let Some(entry) = self.entries.get_mut(lane) else { return };
+        entry.place = Place::UnderWay;
+        let repeated = entry.repeated;
+        self.line(repeated).under_way += 1;
     }
 
     pub(super) fn next_retry(&self) -> Option<Instant> {
@@ -156,7 +182,8 @@ impl Errands {
             let (_, lane) = self.paused.pop_first().expect("just seen");
             if let Some(entry) = self.entries.get_mut(&lane) {
                 entry.place = Place::Waiting;
-                self.waiting.push_back(lane);
+                let repeated = entry.repeated;
+                self.line(repeated).waiting.push_back(lane);
             }
         }
     }
@@ -165,7 +192,7 @@ impl Errands {
     pub(super) fn finish(&mut self, lane: Lane) {
         let Some(entry) = self.entries.remove(&lane) else { return };
         match entry.place {
-            Place::UnderWay => self.under_way -= 1,
+            Place::UnderWay => self.line(entry.repeated).under_way -= 1,
             Place::Paused(until) => {
                 self.paused.remove(&(until, lane.clone()));
             }
@@ -173,8 +200,8 @@ impl Errands {
         }
         if let Some(errand) = entry.next {
             let entry = Entry { errand, place: Place::Waiting, tries: 0, repeated: entry.repeated, next: None };
-            self.entries.insert(lane.clone(), entry);
-            self.waiting.push_back(lane);
+            self.line(entry.repeated).waiting.push_back(lane.clone());
+            self.entries.insert(lane, entry);
         }
     }
 
@@ -190,9 +217,9 @@ impl Errands {
         let pause = min.saturating_mul(2_u32.saturating_pow(entry.tries.min(DOUBLINGS_MAX))).min(max);
         let until = Instant::now() + pause;
         entry.tries += 1;
-        entry.repeated = true;
+        let was_repeated = std::mem::replace(&mut entry.repeated, true);
         entry.place = Place::Paused(until);
-        self.under_way -= 1;
+        self.line(was_repeated).under_way -= 1;
         self.paused.insert((until, lane));
     }
 }
@@ -202,8 +229,7 @@ impl Leader {
     pub(super) fn send_errands(&mut self) -> Result<bool, Stop> {
         self.errands.wake(Instant::now());
         let mut decided = false;
-        while self.errands.under_way < self.context.config.errands_in_flight_max {
-            let Some(lane) = self.errands.waiting.pop_front() else { break };
+        while let Some(lane) = self.errands.next(self.context.config.errands_in_flight_max) {
             let Some(entry) = self.errands.entries.get(&lane) else { continue };
             let (errand, repeated) = (entry.errand, entry.repeated);
             let errand = match errand {
@@ -278,10 +304,7 @@ impl Leader {
         let namespace_id = lane.run.workflow.namespace_id.as_str().to_owned();
         let namespace = self.context.namespaces.by_id(&namespace_id);
         let namespace = namespace.map(|namespace| namespace.name.clone()).unwrap_or_default();
-        if let Some(entry) = self.errands.entries.get_mut(&lane) {
-            entry.place = Place::UnderWay;
-            self.errands.under_way += 1;
-        }
+        self.errands.sent(&lane);
         let (router, deadline) = (self.context.router.clone(), Instant::now() + self.context.config.errand_timeout);
         self.errands.tries.push(Box::pin(async move {
             let started = Instant::now();
@@ -393,5 +416,30 @@ impl Leader {
                 Ok(())
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::run::WorkflowKey;
+
+    #[test]
+    fn errands_that_fail_leave_half_of_the_places_to_new_ones() {
+        let (mut errands, run) = (Errands::default(), WorkflowKey::new("ns", "w").run("r"));
+        let mut round = |new: std::ops::Range<i64>| {
+            errands.wake(Instant::now());
+            new.for_each(|id| {
+                errands.push(&run, Errand::Workflow(workflow::Errand::StartChild(id)), Origin::Decided, 99)
+            });
+            let sent: Vec<Lane> = std::iter::from_fn(|| errands.next(4).inspect(|lane| errands.sent(lane))).collect();
+            sent.iter().for_each(|lane| errands.pause(lane.clone(), Duration::ZERO, Duration::ZERO));
+            sent.iter().map(|lane| lane.event_id).collect::<Vec<_>>()
+        };
+        assert_eq!(round(1..5), [1, 2, 3, 4]);
+        assert_eq!(round(5..5), [1, 2]);
+        assert_eq!(round(5..9), [3, 4, 5, 6]);
     }
 }

@@ -5,13 +5,14 @@
 //!                                                           └─▶ at commit: errands
 //! ```
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 
 use api::Error;
 use bytes::Bytes;
 use execution::kind::{Change, Decision};
 use storage::Scan;
 
+use super::cache;
 use super::draft::{StepError, guarded};
 use super::errands::Errand;
 use super::leader::{Fault, Leader};
@@ -25,6 +26,8 @@ use crate::table::{pending, small, visible};
 
 /// Executions of a kind in memory. One that acts each minute is worth keeping, a thousand more are not.
 const CACHED_MAX: usize = 1000;
+/// However large they are.
+const CACHED_MIN: usize = 2;
 
 /// What the shard knows of a kind of the core.
 pub(super) trait Kind: execution::Kind {
@@ -46,6 +49,13 @@ struct Entry<K> {
     /// The last proposal that wrote to it.
     last_seq: u64,
     is_quarantined: bool,
+    row_bytes: BTreeMap<u8, usize>,
+}
+
+impl<K> Entry<K> {
+    fn bytes(&self) -> usize {
+        cache::in_memory(self.row_bytes.values().sum())
+    }
 }
 
 /// Those in memory.
@@ -53,11 +63,12 @@ pub(super) struct Kept<K> {
     entries: HashMap<WorkflowKey, Entry<K>>,
     /// In the order of loading.
     order: VecDeque<WorkflowKey>,
+    bytes: usize,
 }
 
 impl<K> Default for Kept<K> {
     fn default() -> Self {
-        Self { entries: HashMap::new(), order: VecDeque::new() }
+        Self { entries: HashMap::new(), order: VecDeque::new(), bytes: 0 }
     }
 }
 
@@ -68,21 +79,22 @@ impl<K> Kept<K> {
     }
 
     fn insert(&mut self, key: &WorkflowKey, entry: Entry<K>) {
-        if self.entries.insert(key.clone(), entry).is_none() {
-            self.order.push_back(key.clone());
+        self.bytes += entry.bytes();
+        match self.entries.insert(key.clone(), entry) {
+            Some(before) => self.bytes -= before.bytes(),
+            None => self.order.push_back(key.clone()),
         }
     }
 
-    /// Drops the oldest, unless the KV does not have all of it yet.
-    pub(super) fn evict(&mut self, applied_seq: u64) {
-        if self.order.len() <= CACHED_MAX {
-            return;
-        }
-        let Some(key) = self.order.pop_front() else { return };
-        if self.entries.get(&key).is_some_and(|entry| entry.last_seq > applied_seq) {
-            self.order.push_back(key);
-        } else {
-            self.entries.remove(&key);
+    /// Drops the oldest, up to one of which the KV does not have all yet.
+    pub(super) fn evict(&mut self, applied_seq: u64, bytes_max: usize) {
+        while self.order.len() > if self.bytes > bytes_max { CACHED_MIN } else { CACHED_MAX }
+            && let Some(key) = self.order.pop_front()
+        {
+            if self.entries[&key].last_seq > applied_seq {
+                return self.order.push_back(key);
+            }
+            self.bytes -= self.entries.remove(&key).map_or(0, |entry| entry.bytes());
         }
     }
 }
@@ -92,17 +104,19 @@ impl Leader {
     pub(super) fn load_kind<K: Kind>(&mut self, key: &WorkflowKey) -> Result<Option<&K>, Fault> {
         if !K::kept(self).entries.contains_key(key) {
             let prefix = small::prefix(K::TABLE, key);
-            let mut state = K::default();
+            let (mut state, mut row_bytes) = (K::default(), BTreeMap::new());
             for (row_key, row) in self.context.kv.scan(&Scan::prefix(prefix.clone(), K::Change::ROWS))? {
-                if !small::row(&row_key[prefix.len()..]).is_some_and(|row_key| state.read_row(row_key, &row)) {
+                let row_key = small::row(&row_key[prefix.len()..]);
+                let Some(row_key) = row_key.filter(|row_key| state.read_row(*row_key, &row)) else {
                     tracing::error!(execution = ?key, "its rows cannot be read");
                     return Err(Error::Internal("rows of an execution cannot be read".into()).into());
-                }
+                };
+                row_bytes.insert(row_key, row.len());
             }
             if !state.exists() {
                 return Ok(None);
             }
-            K::kept(self).insert(key, Entry { state, last_seq: 0, is_quarantined: false });
+            K::kept(self).insert(key, Entry { state, last_seq: 0, is_quarantined: false, row_bytes });
         }
         let last_seq = K::kept(self).entries[key].last_seq;
         self.depends = self.depends.max(last_seq);
@@ -179,10 +193,15 @@ impl Leader {
         self.depends = self.next_seq;
         let exists = state.exists();
         let run = if exists { state.run(key) } else { before.run(key) };
+        let mut row_bytes = K::kept(self).entries.get(key).map(|entry| entry.row_bytes.clone()).unwrap_or_default();
         for change in changes {
             match change.row() {
-                Some((row_key, row)) => self.building.put(small::key(K::TABLE, key, row_key), row),
+                Some((row_key, row)) => {
+                    row_bytes.insert(row_key, row.len());
+                    self.building.put(small::key(K::TABLE, key, row_key), row);
+                }
                 None => {
+                    row_bytes.clear();
                     self.building.delete_prefix(small::prefix(K::TABLE, key));
                     self.building.deletions += 1;
                 }
@@ -213,6 +232,26 @@ impl Leader {
         let new = errands.into_iter().filter(|errand| !errands_before.contains(errand));
         self.building.after.errands.extend(new.map(|errand| (run.clone(), errand)));
         let last_seq = self.next_seq;
-        K::kept(self).insert(key, Entry { state, last_seq, is_quarantined: false });
+        K::kept(self).insert(key, Entry { state, last_seq, is_quarantined: false, row_bytes });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn as_many_are_kept_as_fit() {
+        let left = |row_bytes, last_seq| {
+            let mut kept = Kept::default();
+            for number in (0..1500).chain(0..1500) {
+                let entry = Entry { state: (), last_seq, is_quarantined: false, row_bytes: [(1, row_bytes)].into() };
+                kept.insert(&WorkflowKey::new("ns", &number.to_string()), entry);
+            }
+            kept.evict(7, 50 * cache::in_memory(50_000));
+            kept.entries.len()
+        };
+        assert_eq!([10, 50_000, 9_000_000].map(|bytes| left(bytes, 7)), [CACHED_MAX, 50, CACHED_MIN]);
+        assert_eq!(left(50_000, 8), 1500, "not applied");
     }
 }

@@ -170,7 +170,7 @@ impl Leader {
         }
         Self {
             term,
-            cache: Cache::new(config),
+            cache: Cache::new(config, &context.budget),
             loads: super::reads::count_loads(),
             unborn: Arc::default(),
             timers: Timers::new(context.cells, config.timer_window, config.timers_max),
@@ -234,7 +234,7 @@ impl Leader {
                 None
             }
         };
-        let cache = mem::replace(&mut self.cache, Cache::new(&self.context.config));
+        let cache = mem::replace(&mut self.cache, Cache::new(&self.context.config, &self.context.budget));
         self.fail(inputs, pulled);
         Ended { stop, next_seq, cache }
     }
@@ -422,6 +422,7 @@ impl Leader {
             has_more |= self.scan_pending()?;
             has_more |= self.fire_due(Lane::Timer)?;
             has_more |= self.remove_due(now)?;
+            has_more |= self.refill_errands()?;
             self.send_errands()?;
             has_more |= self.reclaim()?;
             has_more |= self.archive()?;
@@ -431,8 +432,9 @@ impl Leader {
         self.flush_ready();
         self.dispatch.pump(&self.context);
         self.plan_search();
-        self.schedules.evict(self.applied_seq);
-        self.batches.evict(self.applied_seq);
+        let bytes_max = self.context.config.cache_bytes_max / 2;
+        self.schedules.evict(self.applied_seq, bytes_max);
+        self.batches.evict(self.applied_seq, bytes_max);
         Ok(has_more)
     }
 

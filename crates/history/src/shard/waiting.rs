@@ -15,7 +15,7 @@ use crate::run::{Kind, RunKey};
 use crate::table::pending;
 
 /// Runs that one slice of the scan reads.
-const LOADS_PER_SLICE: usize = 16;
+pub(super) const LOADS_PER_SLICE: usize = 16;
 
 /// What one execution waits for.
 #[derive(Default)]
@@ -55,8 +55,7 @@ impl Leader {
         } else if self.search.has_skipped_some() && Instant::now() >= self.patient_until {
             Some(Aim::Skipped)
         } else {
-            let of_tasks = self.dispatch.take_overflow(config.dispatch_tasks_max);
-            if self.errands.take_overflow(config.errands_max) { Some(Aim::All) } else { of_tasks }
+            self.dispatch.take_overflow(config.dispatch_tasks_max)
         };
         if let Some(aim) = aim {
             self.search.want(aim, self.unapplied.back().map_or(0, |(_, index)| *index));
@@ -80,14 +79,9 @@ impl Leader {
                 self.search.return_to(key);
                 return Ok(true);
             }
-            let run = pending::decode(&key).ok_or(Stop::Corrupt("a key of the PENDING table"))?;
-            let was_cached = self.cache.contains(&run);
-            match self.waiting_tasks(&run, &value) {
-                Ok(found) => self.push_found(&run, found),
-                Err(Fault::Caller(_)) => {}
-                Err(Fault::Stop(stop)) => return Err(stop),
-            }
-            loaded += usize::from(!was_cached && self.cache.contains(&run));
+            let (run, found) = self.read_pending(&key, &value, &mut loaded)?;
+            self.push_found_tasks(&run, &found.tasks);
+            self.push_found_errands(&run, found);
         }
         if let Some(round) = self.search.advance() {
             self.dispatch.end(round);
@@ -98,7 +92,19 @@ impl Leader {
         Ok(self.search.is_under_way())
     }
 
-    /// What an execution with a PENDING row waits for.
+    /// What an execution with a PENDING row waits for. `loaded` counts those that had to be read.
+    pub(super) fn read_pending(&mut self, key: &[u8], row: &[u8], loaded: &mut usize) -> Result<(RunKey, Found), Stop> {
+        let run = pending::decode(key).ok_or(Stop::Corrupt("a key of the PENDING table"))?;
+        let was_cached = self.cache.contains(&run);
+        let found = match self.waiting_tasks(&run, row) {
+            Ok(found) => found,
+            Err(Fault::Caller(_)) => Found::default(),
+            Err(Fault::Stop(stop)) => return Err(stop),
+        };
+        *loaded += usize::from(run.kind() != Kind::Workflow || !was_cached && self.cache.contains(&run));
+        Ok((run, found))
+    }
+
     fn waiting_tasks(&mut self, run: &RunKey, row: &[u8]) -> Result<Found, Fault> {
         match run.kind() {
             Kind::Schedule => return self.find_kind_errands::<schedule::State>(run),
@@ -118,8 +124,7 @@ impl Leader {
         Ok(Found::of_workflow(self.state(run).tasks(), last_seq))
     }
 
-    fn push_found(&mut self, run: &RunKey, found: Found) {
-        let Found { tasks, errands, last_seq } = found;
+    fn push_found_tasks(&mut self, run: &RunKey, tasks: &[Task]) {
         let tasks_max = self.context.config.dispatch_tasks_max;
         // One that is not committed yet may be among them: its start waits for the commit.
         for task in tasks {
@@ -127,12 +132,16 @@ impl Leader {
                 // The last leader may have handed it out. Who has it answers us, see `held_task`;
                 // a second copy would only disturb.
                 self.search.skip(run.workflow.cell);
-                self.dispatch.skip_found(run, &task, tasks_max);
+                self.dispatch.skip_found(run, task, tasks_max);
             } else {
-                self.dispatch.push_found(run, &task, tasks_max);
+                self.dispatch.push_found(run, task, tasks_max);
             }
         }
-        // An errand would not wait.
+    }
+
+    /// Unlike the start of a task, an errand would not wait for the commit by itself.
+    pub(super) fn push_found_errands(&mut self, run: &RunKey, found: Found) {
+        let Found { errands, last_seq, .. } = found;
         let errands_max = self.context.config.errands_max;
         let errands = if Planted::DropErrand.is_on() { Vec::new() } else { errands };
         for errand in errands {

@@ -10,7 +10,7 @@ use execution::workflow::{ActivityTaskRef, Task, WorkflowTaskRef};
 use prost::{DecodeError, Message};
 use temporalio_protos::temporal::api::common::v1::Priority;
 
-use super::key::{Table, header, run_prefix, split, take_run};
+use super::key::{Table, after_prefix, header, run_prefix, split, take_run};
 use super::value::{PendingTask, PendingTasks};
 use crate::run::RunKey;
 
@@ -22,8 +22,10 @@ pub(crate) fn key(run: &RunKey) -> Vec<u8> {
 }
 
 /// Of all rows of a cell.
-pub(crate) fn prefix(cell: Cell) -> Vec<u8> {
-    header(cell, Table::Pending)
+pub(crate) fn range(cell: Cell) -> (Vec<u8>, Vec<u8>) {
+    let prefix = header(cell, Table::Pending);
+    let end = after_prefix(&prefix);
+    (prefix, end)
 }
 
 /// The workflow id of a row of this table: it has something left to do.

@@ -38,7 +38,7 @@ pub(crate) fn start_child(workflow_id: &str, policy: ParentClosePolicy) -> Comma
     }
 }
 
-fn signal_external(workflow_id: &str, name: &str) -> Command {
+pub(crate) fn signal_external(workflow_id: &str, name: &str) -> Command {
     let attributes = SignalExternalWorkflowExecutionCommandAttributes {
         execution: Some(execution(workflow_id, "")),
         signal_name: name.into(),

@@ -15,6 +15,7 @@ mod bound;
 mod children;
 mod costs;
 mod crash;
+mod crowds;
 mod dispatch;
 mod failover;
 mod histories;

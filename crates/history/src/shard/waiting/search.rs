@@ -7,8 +7,8 @@ use base::{Cell, CellRange};
 use bytes::Bytes;
 use storage::{Kv, KvError, Pairs};
 
+use crate::table::pending;
 use crate::table::scan::{CellScan, cell_of};
-use crate::table::{key, pending};
 
 /// Why rows are read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -106,12 +106,7 @@ impl Search {
 
     /// The next rows; `None` without a pass.
     pub(super) fn slice(&mut self, kv: &dyn Kv) -> Result<Option<Pairs>, KvError> {
-        let range = |cell| {
-            let prefix = pending::prefix(cell);
-            let end = key::after_prefix(&prefix);
-            (prefix, end)
-        };
-        self.pass.as_mut().map(|pass| pass.scan.slice(kv, range)).transpose()
+        self.pass.as_mut().map(|pass| pass.scan.slice(kv, pending::range)).transpose()
     }
 
     /// The next slice begins with this row of the last one.

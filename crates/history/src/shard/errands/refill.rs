@@ -1,0 +1,72 @@
+//! Errands for which there was no room are found again in the PENDING rows.
+//!
+//! A pass stands still while there is none, so that a run is read about once however many wait. If it stands for long,
+//! errands that fail make room: their turn comes again with the next pass.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::{Errand, Errands, Place};
+use crate::shard::leader::{Leader, Stop};
+use crate::shard::waiting::LOADS_PER_SLICE;
+use crate::table::pending;
+use crate::table::scan::CellScan;
+
+pub(super) struct Refill {
+    scan: CellScan,
+    /// All rows that it is meant to find are there once this proposal is applied.
+    after_seq: u64,
+    /// When it last had room, or made some.
+    moved: Instant,
+}
+
+impl Errands {
+    /// Whether no more than `entries_max` are left, if need be without those that fail.
+    fn has_room(&mut self, refill: &mut Refill, entries_max: usize, patience: Duration) -> bool {
+        let before = self.entries.len();
+        if before > entries_max && refill.moved.elapsed() < patience {
+            return false;
+        }
+        refill.moved = Instant::now();
+        if before > entries_max {
+            // A batch job has few, and gives them up by the count of their tries.
+            self.entries.retain(|_, entry| {
+                entry.tries == 0 || entry.place == Place::UnderWay || matches!(entry.errand, Errand::Batch(_))
+            });
+            self.paused.retain(|(_, lane)| self.entries.contains_key(lane));
+            self.repeated.waiting.retain(|lane| self.entries.contains_key(lane));
+            self.overflowed |= self.entries.len() < before;
+        }
+        self.entries.len() <= entries_max
+    }
+}
+
+impl Leader {
+    /// One slice. Says whether there is another one now.
+    pub(in crate::shard) fn refill_errands(&mut self) -> Result<bool, Stop> {
+        if self.errands.refill.is_none() && std::mem::take(&mut self.errands.overflowed) {
+            let scan = CellScan::new(self.context.cells);
+            self.errands.refill = Some(Refill { scan, after_seq: self.committed_seq, moved: Instant::now() });
+        }
+        let Some(mut refill) = self.errands.refill.take_if(|refill| refill.after_seq <= self.applied_seq) else {
+            return Ok(false);
+        };
+        let (half, patience) = (self.context.config.errands_max / 2, self.context.config.errand_retry_max);
+        // Less than it fills up to, or a slice would be read for each errand that is done.
+        let has_room = self.errands.has_room(&mut refill, half * 3 / 4, patience);
+        if has_room {
+            let mut loaded = 0;
+            for (key, value) in refill.scan.slice(&*self.context.kv, pending::range)? {
+                if loaded == LOADS_PER_SLICE || self.errands.entries.len() > half {
+                    refill.scan.return_to(key);
+                    break;
+                }
+                let (run, found) = self.read_pending(&key, &value, &mut loaded)?;
+                self.push_found_errands(&run, found);
+            }
+        }
+        self.errands.refill = Some(refill).filter(|refill| !refill.scan.is_done());
+        Ok(has_room)
+    }
+}
