@@ -145,16 +145,17 @@ class Floor:
 class Cluster:
     """`perpetuo cluster dev --nodes 3`, and the means to find and kill a leader."""
 
-    def __init__(self, binary: str, nodes: int = 3, settings: dict[str, str] | None = None) -> None:
+    def __init__(self, binary: str, nodes: int = 3, settings: dict[str, str] | None = None, options: tuple[str, ...] = ()) -> None:
         """Settings are those of all nodes, by the names of their variables."""
         self.binary = binary
         self.settings = settings or {}
         self.nodes = nodes
+        self.options = options
         self.folder = tempfile.TemporaryDirectory(prefix="perpetuo-cluster-")
         self.restarted: dict[int, subprocess.Popen] = {}
 
     def __enter__(self) -> "Cluster":
-        argv = [self.binary, "cluster", "dev", "--nodes", str(self.nodes), "--dir", self.folder.name, "--port", "0"]
+        argv = [self.binary, "cluster", "dev", "--nodes", str(self.nodes), "--dir", self.folder.name, "--port", "0", *self.options]
         self.process = subprocess.Popen(argv, stdout=subprocess.DEVNULL, env={**os.environ, **self.settings})
         description = pathlib.Path(self.folder.name, "cluster.json")
         deadline = time.monotonic() + 60

@@ -23,6 +23,8 @@ pub(crate) enum Part {
     Limits,
     /// All on one workflow, one task queue or one shard; and one long history.
     Hot,
+    /// With the 64 shards that a cluster has by default, beside the few of all other parts.
+    Shards,
     /// Workflows of the SDK for Go that are long or wide, beside small ones.
     Shapes,
     /// A million closed workflows, kept and then removed.
@@ -58,6 +60,7 @@ pub(crate) fn bench(parts: &[Part], pairs: u32, binary: Option<PathBuf>) -> Resu
                 ("goals.py", Some(shell::target().join("shipped/floor").into()))
             }
             Part::Hot => ("hot_spots.py", None),
+            Part::Shards => ("shards.py", None),
             Part::Shapes => ("shapes.py", Some(e2e::go_build("./shapes")?.into())),
             Part::Closed => {
                 shell::need("faketime", "--version", &["faketime"])?;
