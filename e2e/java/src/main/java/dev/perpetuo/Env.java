@@ -24,6 +24,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.Callable;
+import java.util.concurrent.locks.LockSupport;
 import java.util.function.Supplier;
 import java.util.function.UnaryOperator;
 import java.util.regex.Pattern;
@@ -40,7 +41,13 @@ final class Env {
   final boolean calm;
 
   private static final int ATTEMPTS = 10;
-  private static final Pattern UNANSWERED = Pattern.compile("UNAVAILABLE|DEADLINE_EXCEEDED");
+
+  /** Times the number of the attempt. A channel that could not connect refuses all calls for a second or two. */
+  private static final Duration PAUSE = Duration.ofMillis(100);
+
+  /** The last two are made by the client's own transport, for a call that it writes just as the connection breaks. */
+  private static final Pattern UNANSWERED =
+      Pattern.compile("UNAVAILABLE|DEADLINE_EXCEEDED|UNKNOWN: channel closed|INTERNAL: http2 exception");
 
   private int ids;
   private final Set<Run> seen = new LinkedHashSet<>();
@@ -147,6 +154,7 @@ final class Env {
         if (calm || attempt == ATTEMPTS || !isUnanswered(failure)) {
           throw failure;
         }
+        LockSupport.parkNanos(PAUSE.multipliedBy(attempt).toNanos());
       }
     }
   }
