@@ -189,10 +189,10 @@ impl SortedFile {
         let (start, end) = block.row(next.saturating_sub(1));
         let end = end.unwrap_or_default();
         if key < end {
-            return Ok(Span { from: start.into(), until: Some(end.into()), is_deleted: true });
+            return Ok(Span { from: Some(start.into()), until: Some(end.into()), is_deleted: true });
         }
         let until = if next < block.len() { Some(block.row(next).0.into()) } else { first_of(at + 1) };
-        Ok(Span { from: end.into(), until, is_deleted: false })
+        Ok(Span { from: Some(end.into()), until, is_deleted: false })
     }
 
     pub(super) fn rows<'a>(&'a self, bounds: KeyRange<'a>, way: Way) -> io::Result<FileCursor<'a>> {
@@ -269,7 +269,7 @@ impl<'a> FileCursor<'a> {
     /// Leaves a row that is within the span; and all others that are, if that spares a block.
     pub(super) fn pass(&mut self, span: &Span) -> io::Result<()> {
         let (fence, edge) = match self.way {
-            Way::Descending => (self.fence.checked_sub(1), Some(Bound::Excluded(&*span.from))),
+            Way::Descending => (self.fence.checked_sub(1), span.from.as_deref().map(Bound::Excluded)),
             Way::Ascending | Way::Bulk => (Some(self.fence + 2), span.until.as_deref().map(Bound::Included)),
         };
         let spares = fence.and_then(|fence| self.fences.get(fence)).is_some_and(|fence| span.holds(&fence.from));

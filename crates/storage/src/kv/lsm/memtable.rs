@@ -107,14 +107,10 @@ impl Memtable {
         if let Some((start, end)) = before
             && key < end
         {
-            return Span { from: start.into(), until: Some(end.into()), is_deleted: true };
+            return Span { from: Some(start.into()), until: Some(end.into()), is_deleted: true };
         }
         let next = self.ranges.range::<[u8], _>((Bound::Excluded(key), Bound::Unbounded)).next();
-        Span {
-            from: before.map_or(Box::default(), |(_, end)| end.into()),
-            until: next.map(|(start, _)| start.clone()),
-            is_deleted: false,
-        }
+        Span { from: before.map(|(_, end)| end.into()), until: next.map(|(start, _)| start.clone()), is_deleted: false }
     }
 
     /// A copy of what lies within the bounds, from where the scan begins until it has `rows_max` rows or
