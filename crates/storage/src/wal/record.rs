@@ -14,6 +14,8 @@
 //! the offset at which the write that carried this record began: a record whose batch
 //! began behind some offset proves that everything before that offset had been synced.
 
+use std::fmt;
+
 use bytes::Bytes;
 
 use super::{GroupId, MetaKey};
@@ -31,15 +33,15 @@ const PACKING_RATIO_MAX: usize = 255;
 
 /// What a record does to its group.
 #[derive(Clone, Debug)]
-pub(super) enum Command {
+pub(super) enum Command<Payloads = Vec<Bytes>> {
     Append {
         first: u64,
-        payloads: Vec<Bytes>,
+        payloads: Payloads,
     },
     /// Entries that were appended before, written again so that their old segment can go.
     Move {
         first: u64,
-        payloads: Vec<Bytes>,
+        payloads: Payloads,
     },
     Truncate {
         from: u64,
@@ -83,13 +85,34 @@ pub(super) struct Frame {
 
 /// A record that checked out.
 #[derive(Debug)]
-pub(super) struct Record {
+pub(super) struct Record<'a> {
     pub(super) batch_start: u32,
     pub(super) epoch: u32,
     pub(super) group: GroupId,
-    pub(super) command: Command,
+    pub(super) command: Command<Stored<'a>>,
     /// With header and padding.
     pub(super) len: usize,
+}
+
+/// Entries as their record has them. A start goes through all records, and needs only to know how many each has.
+pub(super) struct Stored<'a> {
+    pub(super) count: usize,
+    is_packed: bool,
+    bytes: &'a [u8],
+}
+
+impl Stored<'_> {
+    /// `None` when they are not what the record says.
+    pub(super) fn payloads(&self) -> Option<Vec<Bytes>> {
+        let values = if self.is_packed { unpack(self.bytes)? } else { Bytes::copy_from_slice(self.bytes) };
+        split(values, self.count)
+    }
+}
+
+impl fmt::Debug for Stored<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.payloads().unwrap_or_default().fmt(f)
+    }
 }
 
 impl Command {
@@ -181,7 +204,7 @@ fn unpack(packed: &[u8]) -> Option<Bytes> {
 
 /// The record at the beginning of `bytes`, which were read at `offset` of the segment and
 /// may go on behind it. `None` when it does not check out.
-pub(super) fn decode(segment: u64, offset: u32, bytes: &[u8]) -> Option<Record> {
+pub(super) fn decode(segment: u64, offset: u32, bytes: &[u8]) -> Option<Record<'_>> {
     let header: &[u8; HEADER_BYTES] = bytes.first_chunk()?;
     let kind = Kind::of(header[32])?;
     let payload_bytes = u32_at(header, 0) as usize;
@@ -201,13 +224,10 @@ pub(super) fn decode(segment: u64, offset: u32, bytes: &[u8]) -> Option<Record> 
     let index = u64_at(header, 24);
     let count = u32_at(header, 36) as usize;
     let payload = &record[HEADER_BYTES..HEADER_BYTES + payload_bytes];
-    let payloads = || {
-        let payload = if is_packed { unpack(payload)? } else { Bytes::copy_from_slice(payload) };
-        split(payload, count)
-    };
+    let payloads = Stored { count, is_packed, bytes: payload };
     let command = match kind {
-        Kind::Append => Command::Append { first: index, payloads: payloads()? },
-        Kind::Move => Command::Move { first: index, payloads: payloads()? },
+        Kind::Append => Command::Append { first: index, payloads },
+        Kind::Move => Command::Move { first: index, payloads },
         _ if is_packed => return None,
         Kind::Truncate => Command::Truncate { from: index },
         Kind::Purge => {

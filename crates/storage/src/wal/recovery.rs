@@ -94,14 +94,16 @@ pub(super) fn open(disk: &dyn Disk, known: Option<Content>) -> Result<Log, WalEr
         }
     }
     let mut replay = Replay::default();
-    let mut end = 0;
+    // One buffer for all: new pages cost more than what is read into them.
+    let (mut end, mut content) = (0, Vec::new());
     for (at, Found { segment, header }) in found.iter().enumerate() {
         if header.epoch < replay.epoch {
             return Err(segment.corrupt(0, "the segment is older than the one before"));
         }
         replay.epoch = header.epoch;
         let successor = found.get(at + 1).map(|next| next.header.previous_end);
-        end = replay.segment(segment, successor)?;
+        read_all(segment, &mut content)?;
+        end = replay.segment(segment, &content, successor)?;
     }
     let segments: VecDeque<_> = found.into_iter().map(|found| found.segment).collect();
     let groups = replay.finish(segments.back())?;
@@ -154,7 +156,8 @@ fn open_segment(disk: &dyn Disk, sequence: u64, may_be_unborn: bool) -> Result<O
         None if !may_be_unborn => Err(segment.corrupt(0, "the segment header does not check out")),
         None => {
             // The header is synced before the first record is written.
-            let content = read_all(&segment)?;
+            let mut content = Vec::new();
+            read_all(&segment, &mut content)?;
             let record = valid_records(&segment, &content, DATA_START).next();
             match record {
                 Some(_) => Err(segment.corrupt(0, "the segment header does not check out, but records do")),
@@ -166,8 +169,7 @@ fn open_segment(disk: &dyn Disk, sequence: u64, may_be_unborn: bool) -> Result<O
 
 impl Replay {
     /// Applies the segment's records and returns where they end.
-    fn segment(&mut self, segment: &Arc<Segment>, end: Option<u64>) -> Result<u64, WalError> {
-        let content = read_all(segment)?;
+    fn segment(&mut self, segment: &Arc<Segment>, content: &[u8], end: Option<u64>) -> Result<u64, WalError> {
         let mut offset = DATA_START;
         loop {
             if end.is_some_and(|end| offset >= end) {
@@ -185,7 +187,7 @@ impl Replay {
         if end.is_some() {
             return Err(segment.corrupt(offset, "a record does not check out, and the log goes on in the next segment"));
         }
-        let later = valid_records(segment, &content, offset + ALIGN_BYTES as u64).find(|(_, record)| {
+        let later = valid_records(segment, content, offset + ALIGN_BYTES as u64).find(|(_, record)| {
             record.epoch > self.epoch || (record.epoch == self.epoch && u64::from(record.batch_start) > offset)
         });
         if let Some((later, _)) = later {
@@ -199,14 +201,14 @@ impl Replay {
         Ok(offset)
     }
 
-    fn is_of_this_epoch(&self, record: &Record) -> bool {
+    fn is_of_this_epoch(&self, record: &Record<'_>) -> bool {
         match record.command {
             Command::Open => record.epoch == self.epoch + 1,
             _ => record.epoch == self.epoch,
         }
     }
 
-    fn apply(&mut self, segment: &Arc<Segment>, offset: u32, record: Record) -> Result<(), WalError> {
+    fn apply(&mut self, segment: &Arc<Segment>, offset: u32, record: Record<'_>) -> Result<(), WalError> {
         let len = record.len as u32;
         let place = |first: u64, count: usize| Place {
             first,
@@ -222,12 +224,13 @@ impl Replay {
                     let reason = format!("group {} has entry {first} already", record.group);
                     return Err(segment.corrupt(u64::from(offset), &reason));
                 }
-                group.places.push_back(place(first, payloads.len()));
+                group.places.push_back(place(first, payloads.count));
             }
             Command::Move { first, payloads } => {
-                let moved = place(first, payloads.len());
-                group.places.retain(|old| old.end <= moved.first || old.first >= moved.end);
+                let moved = place(first, payloads.count);
                 let at = group.places.partition_point(|old| old.end <= moved.first);
+                let behind = group.places.partition_point(|old| old.first < moved.end);
+                group.places.drain(at..behind.max(at));
                 group.places.insert(at, moved);
             }
             Command::Truncate { from } => cut_from(&mut group.places, from),
@@ -269,19 +272,22 @@ impl Replay {
 }
 
 /// Every record at or behind `from` that checks out, whatever lies between.
-fn valid_records<'a>(segment: &'a Segment, content: &'a [u8], from: u64) -> impl Iterator<Item = (u64, Record)> + 'a {
+fn valid_records<'a>(segment: &'a Segment, content: &'a [u8], from: u64) -> impl Iterator<Item = (u64, Record<'a>)> {
     (from..content.len() as u64).step_by(ALIGN_BYTES).filter_map(|offset| {
         let record = record::decode(segment.sequence, offset as u32, &content[offset as usize..])?;
         Some((offset, record))
     })
 }
 
-fn read_all(segment: &Segment) -> Result<Vec<u8>, WalError> {
-    let mut content = vec![0; segment.len as usize];
-    let read = segment.file.read_at(0, &mut content);
-    let read = read.map_err(|error| io_error("read", &segment.name, &error))?;
+fn read_all(segment: &Segment, content: &mut Vec<u8>) -> Result<(), WalError> {
+    let len = segment.len as usize;
+    if content.len() != len {
+        // Not by `resize`, which writes the zeros that new pages have anyway.
+        *content = vec![0; len];
+    }
+    let read = segment.file.read_at(0, content).map_err(|error| io_error("read", &segment.name, &error))?;
     content.truncate(read);
-    Ok(content)
+    Ok(())
 }
 
 fn remove(disk: &dyn Disk, name: &str) -> Result<(), WalError> {

@@ -16,7 +16,7 @@ use base::Reached;
 use bytes::Bytes;
 
 use super::WalError;
-use super::record::{self, Record, u32_at, u64_at};
+use super::record::{self, Command, u32_at, u64_at};
 use crate::disk::{Disk, DiskFile, OpenMode};
 
 /// Records begin behind one sector, so that no batch ever rewrites the header.
@@ -70,13 +70,19 @@ impl Segment {
         self.version > PLAIN_VERSION
     }
 
-    /// Reads one record again.
-    pub(super) fn read(&self, offset: u32, len: u32) -> Result<Record, WalError> {
+    /// Reads one record of entries again: the index of the first, and the payloads of all.
+    fn read_entries(&self, offset: u32, len: u32) -> Result<(u64, Vec<Bytes>), WalError> {
         let mut bytes = vec![0; len as usize];
         let read = self.file.read_at(u64::from(offset), &mut bytes);
         let read = read.map_err(|error| io_error("read", &self.name, &error))?;
-        record::decode(self.sequence, offset, &bytes[..read])
-            .ok_or_else(|| self.corrupt(u64::from(offset), "a record that was valid does not check out any more"))
+        let corrupt = |reason| self.corrupt(u64::from(offset), reason);
+        match record::decode(self.sequence, offset, &bytes[..read]).map(|record| record.command) {
+            Some(Command::Append { first, payloads } | Command::Move { first, payloads }) => {
+                Ok((first, payloads.payloads().ok_or_else(|| corrupt("the entries of a record cannot be read"))?))
+            }
+            Some(_) => Err(corrupt("not a record of entries")),
+            None => Err(corrupt("a record that was valid does not check out any more")),
+        }
     }
 
     pub(super) fn corrupt(&self, offset: u64, reason: &str) -> WalError {
@@ -141,12 +147,7 @@ pub(super) struct Place {
 impl Place {
     /// Payloads of the entries `from..to`, read from the disk and checked again.
     pub(super) fn read(&self, from: u64, to: u64) -> Result<Vec<Bytes>, WalError> {
-        let (first, mut payloads) = match self.segment.read(self.offset, self.len)?.command {
-            record::Command::Append { first, payloads } | record::Command::Move { first, payloads } => {
-                (first, payloads)
-            }
-            _ => return Err(self.segment.corrupt(u64::from(self.offset), "not a record of entries")),
-        };
+        let (first, mut payloads) = self.segment.read_entries(self.offset, self.len)?;
         payloads.truncate((to - first) as usize);
         payloads.drain(..(from - first) as usize);
         Ok(payloads)
