@@ -8,12 +8,13 @@
 //!
 //! - Calls for one group, votes included, become durable in the order of the calls.
 //! - A segment goes once nothing in it is needed, oldest first. What an idle group has in
-//!   an old one is written again at the head when less than half of the log is live.
+//!   an old one is written again at the head when that frees much, or less than half of the log is live.
 //! - After a failed write or sync the log is stopped for good: what the kernel has done
 //!   with the pages is unknown, so that trying again could report what is not true.
 //!
 //! See `docs/rfd/0002-own-wal.md`.
 
+mod cleaning;
 #[cfg(test)]
 mod formats;
 mod group;

@@ -331,10 +331,12 @@ impl GroupState {
         }
     }
 
-    /// Bytes on disk that are still needed, roughly: records count as a whole.
-    pub(super) fn live_bytes(&self) -> u64 {
-        let metas = self.metas.iter().flatten().map(|value| (HEADER_BYTES + value.len()) as u64);
-        self.places.iter().map(|place| u64::from(place.len)).chain(metas).sum()
+    /// The records that are still needed: the sequence number of their segment, and about their bytes.
+    pub(super) fn live(&self) -> impl Iterator<Item = (u64, u64)> {
+        let metas = self.meta_places.iter().zip(&self.metas).filter_map(|(segment, value)| {
+            Some((segment.as_ref()?.sequence, (HEADER_BYTES + value.as_ref()?.len()) as u64))
+        });
+        self.places.iter().map(|place| (place.segment.sequence, u64::from(place.len))).chain(metas)
     }
 
     /// Drops entries from memory that were submitted up to `sequence`, all of them durable.

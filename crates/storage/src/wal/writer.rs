@@ -10,6 +10,7 @@ use std::time::Duration;
 use base::Planted;
 use tokio::time::Instant;
 
+use super::cleaning;
 use super::group::{GroupCell, Submitter};
 use super::manifest::Manifest;
 use super::queue::{Submission, Taken};
@@ -24,11 +25,9 @@ const FIRST_SEGMENT_BYTES: u64 = 4 << 20;
 /// Recycled files kept for the next segments: as many as become free at once when little is live, and the last of it has
 /// moved away from the oldest. Were fewer kept, the others would be removed, and then missing and zeroed anew, which costs the
 /// device as much as the log itself. The log had the same room for them just before.
-const SPARES_MAX: usize = CLEAN_SLACK_SEGMENTS as usize + 2;
+const SPARES_MAX: usize = cleaning::SLACK_SEGMENTS as usize + 2;
 /// The most records that the tail in memory is made of.
 const TAIL_RECORDS_MAX: usize = 1 << 16;
-/// Old segments are cleaned when, beyond this many, less than half of the log is live.
-const CLEAN_SLACK_SEGMENTS: u64 = 3;
 /// How much is moved between two batches of new records.
 const CLEAN_BYTES: usize = 1 << 20;
 
@@ -327,10 +326,8 @@ impl Writer {
         if needless > 0 {
             let kept = self.closed.get(needless).unwrap_or(&self.head);
             self.manifest.set_first(kept.sequence)?;
-        }
-        let retired: Vec<_> = self.closed.drain(..needless).collect();
-        for oldest in retired {
-            self.retire(&oldest)?;
+            let retired: Vec<_> = self.closed.drain(..needless).collect();
+            retired.iter().try_for_each(|oldest| self.retire(oldest))?;
             self.cleaning = self.cleaning && self.is_cleaning_due();
         }
         self.shared.counters.set_segments(self.closed.len() + 1);
@@ -356,14 +353,7 @@ impl Writer {
     }
 
     fn is_cleaning_due(&self) -> bool {
-        let closed: u64 = self.closed.iter().map(|segment| segment.len).sum();
-        let slack = CLEAN_SLACK_SEGMENTS * self.config.segment_bytes;
-        if closed <= slack {
-            return false;
-        }
-        let cells = self.shared.cells();
-        let live: u64 = cells.iter().map(|cell| cell.lock().live_bytes()).sum();
-        closed > slack + 2 * live
+        cleaning::is_due(&self.closed, &self.shared.cells(), self.config.segment_bytes)
     }
 
     /// Moves a part of what is live in the oldest segment to the head.

@@ -117,6 +117,30 @@ fn an_idle_group_does_not_pin_old_segments() {
     check_entries(&bench.wal.group(7), 11..22, 200);
 }
 
+/// Each segment that it held would be zeroed once, and read at every start.
+#[test]
+fn an_idle_group_with_little_in_the_log_makes_it_no_longer() {
+    let most = |has_idle_group| {
+        let mut most = 0;
+        with_writer(Bench::new(&config()), async |bench| {
+            if has_idle_group {
+                bench.wal.group(7).save_meta(MetaKey::Vote, Bytes::from("vote"), bench.done());
+            }
+            let log = bench.wal.group(1);
+            for index in 1..600 {
+                log.append(entries(index..index + 1, 500), bench.done());
+                log.purge(index.saturating_sub(40), Bytes::from("m"), bench.done());
+                settled(bench).await;
+                most = most.max(segments(&bench.disk));
+            }
+            let stats = bench.wal.stats();
+            assert!(stats.moved_bytes < stats.bytes / 16, "{stats:?}");
+        });
+        most
+    };
+    assert_eq!([false, true].map(most), [5, 5]);
+}
+
 /// Moving goes on between two writes, and what it moves may be cut off by a call that waits
 /// for the next one.
 #[test]
