@@ -205,6 +205,12 @@ fn unpack(packed: &[u8]) -> Option<Bytes> {
 /// The record at the beginning of `bytes`, which were read at `offset` of the segment and
 /// may go on behind it. `None` when it does not check out.
 pub(super) fn decode(segment: u64, offset: u32, bytes: &[u8]) -> Option<Record<'_>> {
+    parse(offset, bytes).filter(|record| checksum(segment, offset, &bytes[..record.len]) == u32_at(bytes, LENGTH_BYTES))
+}
+
+/// Takes only headers that [`encode`] could have written. A start tries every place behind the end of the log, where a
+/// recycled segment has old records; and whatever passes for a header there costs a checksum of up to the whole file.
+fn parse(offset: u32, bytes: &[u8]) -> Option<Record<'_>> {
     let header: &[u8; HEADER_BYTES] = bytes.first_chunk()?;
     let kind = Kind::of(header[32])?;
     let payload_bytes = u32_at(header, 0) as usize;
@@ -218,24 +224,22 @@ pub(super) fn decode(segment: u64, offset: u32, bytes: &[u8]) -> Option<Record<'
         return None;
     }
     let record = bytes.get(..HEADER_BYTES + payload_bytes.checked_next_multiple_of(ALIGN_BYTES)?)?;
-    if checksum(segment, offset, record) != u32_at(header, LENGTH_BYTES) {
-        return None;
-    }
     let index = u64_at(header, 24);
     let count = u32_at(header, 36) as usize;
     let payload = &record[HEADER_BYTES..HEADER_BYTES + payload_bytes];
     let payloads = Stored { count, is_packed, bytes: payload };
-    let command = match kind {
-        Kind::Append => Command::Append { first: index, payloads },
-        Kind::Move => Command::Move { first: index, payloads },
+    let command = match (kind, index, count, payload) {
+        (Kind::Append, first, 1.., _) => Command::Append { first, payloads },
+        (Kind::Move, first, 1.., _) => Command::Move { first, payloads },
         _ if is_packed => return None,
-        Kind::Truncate => Command::Truncate { from: index },
-        Kind::Purge => {
+        (Kind::Truncate, from, 0, []) => Command::Truncate { from },
+        (Kind::Purge, 0, 0, _) | (Kind::Purge, _, 1, _) => {
             Command::Purge { through: (count > 0).then_some(index), marker: Bytes::copy_from_slice(payload) }
         }
-        Kind::Meta => Command::Meta { key: MetaKey::of(index)?, value: Bytes::copy_from_slice(payload) },
-        Kind::Remove => Command::Remove,
-        Kind::Open => Command::Open,
+        (Kind::Meta, key, 0, _) => Command::Meta { key: MetaKey::of(key)?, value: Bytes::copy_from_slice(payload) },
+        (Kind::Remove, 0, 0, []) => Command::Remove,
+        (Kind::Open, 0, 0, []) => Command::Open,
+        _ => return None,
     };
     let (epoch, group) = (u32_at(header, 12), u64_at(header, 16));
     Some(Record { batch_start, epoch, group, command, len: record.len() })
@@ -288,5 +292,26 @@ impl MetaKey {
 
     fn of(index: u64) -> Option<Self> {
         Self::ALL.into_iter().find(|key| *key as u64 == index)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Seen from 16 bytes earlier, the group of a record is a kind, and the end of the record before is a length.
+    #[test]
+    fn among_old_records_nothing_else_is_worth_a_checksum() {
+        const START: u32 = 512;
+        let frame = Frame { segment: 1, epoch: 1, batch_start: START, is_packed: false };
+        let payload = Bytes::from([1000_u32, 1000, 0, 0, 0].map(u32::to_le_bytes).concat());
+        let (mut buffer, mut written) = (Vec::new(), Vec::new());
+        for first in 100..200 {
+            let command = Command::Append { first, payloads: vec![payload.clone()] };
+            written.push(encode(&mut buffer, frame, first % 10, &command).0);
+        }
+        let places = (START..START + buffer.len() as u32).step_by(ALIGN_BYTES);
+        let parsed = places.filter(|offset| parse(*offset, &buffer[(offset - START) as usize..]).is_some());
+        assert_eq!(parsed.collect::<Vec<_>>(), written);
     }
 }
