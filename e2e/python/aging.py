@@ -51,11 +51,11 @@ def histories(count: int) -> list[str]:
 
 
 class Full(DevServer):
-    def __init__(self, binary: str, data: str, pairs: int) -> None:
+    def __init__(self, binary: str, data: str, pairs: int, *options: str) -> None:
         self.http = free_port()
         self.pairs = pairs
         self.environment: list[str] = []
-        super().__init__(binary, data=data, options=("--headless", "--http-port", str(self.http)))
+        super().__init__(binary, data=data, options=("--headless", "--http-port", str(self.http), *options))
 
     def command(self) -> list[str]:
         return ["env", *self.environment, *super().command()]
@@ -208,4 +208,5 @@ def main() -> None:
             part(node, int(sys.argv[4]) if len(sys.argv) > 4 else count)
 
 
-main()
+if __name__ == "__main__":
+    main()
