@@ -337,9 +337,10 @@ impl Node {
 
     /// What is known of the room on this node's disk, to be told again every second while it
     /// is short. A node that has next to none, in a cluster that can do without it, lets
-    /// others lead and takes no more entries until there is room again.
-    pub fn report_disk(&self, shortage: Option<DiskShortage>) {
+    /// others lead and takes no more entries until there is room again. `spare_bytes` are free beyond the reserve.
+    pub fn report_disk(&self, shortage: Option<DiskShortage>, spare_bytes: u64) {
         let Inner { host, services, tracker, stop, .. } = &*self.inner;
+        host.report_room(spare_bytes);
         let is_critical = |level| level == SpaceLevel::Critical;
         let said = shortage.map(Arc::new);
         services.liveness.report_disk(said.clone());

@@ -202,12 +202,13 @@ pub(crate) fn decode_stored_membership(
     Ok(StoredMembership::new(stored.log_id.map(Into::into), decode_membership(membership)?))
 }
 
-pub(crate) fn encode_append(request: AppendEntriesRequest<TypeConfig>) -> proto::AppendRequest {
+pub(crate) fn encode_append(request: AppendEntriesRequest<TypeConfig>, keep_from: u64) -> proto::AppendRequest {
     proto::AppendRequest {
         vote: Some(request.vote.into()),
         previous: request.prev_log_id.map(Into::into),
         committed: request.leader_commit.map(Into::into),
         entries: request.entries.into_iter().map(|entry| encode_entry(entry).payload).collect(),
+        keep_from,
     }
 }
 

@@ -117,6 +117,7 @@ impl Receiver {
         let request = kind.ok_or(DecodeError::Missing("kind"))?;
         if let Request::Sleep(request) = request {
             let vote = request.vote.ok_or(DecodeError::Missing("vote"))?.into();
+            self.store.purges.hear(request.keep_from);
             let asleep = self.sleep(vote, request.last_log_id.map(Into::into)).await;
             let response = Response::Sleep(proto::SleepResponse { asleep });
             return Ok(codec::encode(&proto::Response { kind: Some(response) }));
@@ -130,6 +131,7 @@ impl Receiver {
                 if !append.entries.is_empty() {
                     self.may_store()?;
                 }
+                self.store.purges.hear(append.keep_from);
                 let response = self.raft.append_entries(codec::decode_append(append)?).await;
                 Response::Append(codec::encode_append_response(api(response)?))
             }

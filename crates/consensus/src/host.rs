@@ -2,12 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
 use base::{Entropy, NodeId, Planted, Reached, Term};
-use futures_util::future::join_all;
 use openraft::SnapshotPolicy;
 use openraft::metrics::RaftMetrics;
 use openraft::rt::WatchReceiver;
@@ -28,11 +27,13 @@ use crate::log::Log;
 use crate::machine::{Machine, Store, blocking};
 use crate::network::Network;
 use crate::pipeline::Pipeline;
+use crate::purge::purge_logs;
 use crate::role::watch_role;
 use crate::runtime::with_seed;
 use crate::sleep::{self, Sleeper};
 use crate::tenure::Office;
 use crate::types::{Membership, Raft, SnapshotMeta, TypeConfig};
+use crate::window::Windows;
 use crate::{Group, RaftHandler, ReplicaId, Role, Transport, quorum};
 
 /// Timing and sizes of Raft. Defaults are those of `raft.md` section 2.
@@ -44,12 +45,10 @@ pub struct Config {
     pub election_timeout_max: Duration,
     /// The most bytes of entries in one append request.
     pub append_bytes_max: usize,
-    /// Log entries kept behind the durable applied index for slow followers.
-    pub log_keep_entries: u64,
-    /// The same in bytes, for entries that are large. What is left of each group's log counts for the
-    /// node's disk, and is read when it starts.
+    /// How much of all logs together is kept for followers that are away or slow; less on a disk that is short of
+    /// room. It is read when the node starts, and each of its records takes some 50 bytes of memory.
     pub log_keep_bytes: u64,
-    /// How often is looked whether the KV is to be checkpointed, so that the log can be purged.
+    /// How often is looked whether the KV is to be checkpointed, and whether logs can be purged.
     pub checkpoint_interval: Duration,
     /// What this node sends at most of copies of its groups' state, to followers whose log is too old.
     pub copy_bytes_per_second: u64,
@@ -71,8 +70,7 @@ impl Default for Config {
             election_timeout_min: Duration::from_millis(400),
             election_timeout_max: Duration::from_millis(700),
             append_bytes_max: 1 << 20,
-            log_keep_entries: 5_000,
-            log_keep_bytes: 16 << 20,
+            log_keep_bytes: 1 << 30,
             copy_bytes_per_second: 64 << 20,
             copy_chunk_bytes: 1 << 20,
             sleep_after: Some(Duration::from_secs(5)),
@@ -84,6 +82,10 @@ impl Default for Config {
 
 /// What is written without being in the log, as the starts of peers, has to be durable some day.
 const CHECKPOINT_AGE_MAX: Duration = Duration::from_secs(300);
+/// Followers get a quarter of the room that a disk can spare: the files of the log may be twice as long as what is kept.
+const KEEP_SHARE: u64 = 4;
+/// So much they get on any disk, or each hiccup would end in a copy.
+const KEEP_BYTES_MIN: u64 = 16 << 20;
 /// Requests that wait for one group's Raft core.
 const CORE_QUEUE: u64 = 4096;
 /// Commands that wait for one group's state machine.
@@ -127,6 +129,7 @@ pub(crate) struct Inner {
     transport: Arc<dyn Transport>,
     gatherer: Arc<Gatherer>,
     pace: Arc<Pace>,
+    windows: Arc<Windows>,
     entropy: Arc<dyn Entropy>,
     replicas: Mutex<BTreeMap<GroupId, Replica>>,
     /// Held while a group starts, so that none starts twice.
@@ -137,6 +140,8 @@ pub(crate) struct Inner {
     checkpointed: Mutex<Option<(Instant, u64)>>,
     /// See [`Host::decline_appends`].
     declining: Arc<AtomicBool>,
+    /// See [`Host::report_room`].
+    room_bytes: AtomicU64,
     /// Groups are being stopped on purpose.
     stopping: AtomicBool,
     failure: watch::Sender<Option<Arc<str>>>,
@@ -179,6 +184,7 @@ impl Host {
                 node,
                 gatherer,
                 pace: Pace::new(config.copy_bytes_per_second),
+                windows: Arc::default(),
                 config,
                 wal,
                 kv,
@@ -189,6 +195,7 @@ impl Host {
                 tending: AtomicBool::new(false),
                 checkpointed: Mutex::new(None),
                 declining: Arc::default(),
+                room_bytes: AtomicU64::new(u64::MAX),
                 stopping: AtomicBool::new(false),
                 failure: watch::Sender::new(None),
                 tasks: TaskTracker::new(),
@@ -235,10 +242,16 @@ impl Host {
         Arc::new(Handler { directory: self.inner.clone(), patience: self.inner.config.heartbeat_interval * 3 / 4 })
     }
 
-    /// Makes everything applied so far durable in the KV and purges the logs below it.
+    /// Makes everything applied so far durable in the KV, and purges the logs of what no follower lacks of it.
     /// Also done whenever the log has grown by [`Config::checkpoint_log_bytes`], now and then, and by [`Host::shutdown`].
     pub async fn checkpoint(&self) {
         self.inner.checkpoint().await;
+        self.inner.purge().await;
+    }
+
+    /// How much the disk can spare at the moment, which bounds what is kept of the logs.
+    pub fn report_room(&self, bytes: u64) {
+        self.inner.room_bytes.store(bytes, Ordering::Relaxed);
     }
 
     /// While set, followers here take no entries and no snapshots, as if they could not be
@@ -264,7 +277,7 @@ impl Host {
     /// Checkpoints the KV, purges logs and stops every group.
     pub async fn shutdown(&self) {
         self.inner.stopping.store(true, Ordering::Relaxed);
-        self.inner.checkpoint().await;
+        self.checkpoint().await;
         self.inner.stop_groups().await;
         self.inner.stop.cancel();
         self.inner.tasks.close();
@@ -334,6 +347,7 @@ impl Inner {
             transport: self.transport.clone(),
             gatherer: self.gatherer.clone(),
             pace: self.pace.clone(),
+            windows: self.windows.clone(),
             store: store.clone(),
             entropy: self.entropy.clone(),
             replica,
@@ -486,13 +500,17 @@ impl Inner {
             self.stop_groups().await;
             return;
         }
-        let purges = moved.into_iter().map(|(replica, meta)| async move {
-            let durable = meta.last_log_id.map_or(0, |id| id.index);
-            replica.group.shared.store.durable.send_replace(Some(meta));
+        for (replica, meta) in moved {
+            let store = &replica.group.shared.store;
+            store.durable.send_replace(Some(meta));
+            store.purges.count_checkpoint();
             replica.log.note_committed();
-            replica.purge(durable, &self.config).await;
-        });
-        join_all(purges).await;
+        }
+    }
+
+    async fn purge(&self) {
+        let share = self.room_bytes.load(Ordering::Relaxed) / KEEP_SHARE;
+        purge_logs(&self.all_replicas(), self.config.log_keep_bytes.min(share.max(KEEP_BYTES_MIN))).await;
     }
 
     /// The first reason counts.
@@ -567,5 +585,6 @@ async fn checkpoint_periodically(host: Weak<Inner>) {
         if host.is_checkpoint_due() {
             host.checkpoint().await;
         }
+        host.purge().await;
     }
 }

@@ -38,13 +38,14 @@ mod tenure;
 mod tests;
 mod transport;
 mod types;
+mod window;
 mod writes;
 
 pub use copy::CopyStatus;
 pub use group::{Group, GroupStatus, ProposeError, Proposed, Role};
 pub use host::{ApplyObserver, Config, Host, HostError};
 pub use local::Local;
-pub use members::{Former, Members};
+pub use members::{CAUGHT_UP_LAG_MAX, Former, Members};
 pub use proposal::{Fence, Proposal};
 pub use recover::{RecoverError, Remains, Takeover, remains, take_over};
 pub use replica::ReplicaId;

@@ -25,6 +25,15 @@ use crate::types::{Entry, LogId, Membership, Payload, TypeConfig, Vote, log_id};
 /// How much of the log is read at once to be applied.
 const APPLY_READ_BYTES: usize = 4 << 20;
 
+tokio::task_local! {
+    static ONE_AT_A_TIME: ();
+}
+
+/// What `poll` reads to be replicated comes one entry at a time. openraft does not tell a reader for whom it reads.
+pub(crate) fn one_at_a_time<T>(poll: impl FnOnce() -> T) -> T {
+    ONE_AT_A_TIME.sync_scope((), poll)
+}
+
 /// The log of one group. Cheap to clone; clones read the same log.
 #[derive(Clone)]
 pub(crate) struct Log {
@@ -68,9 +77,9 @@ impl Log {
         self.wal.bounds().map(|(_, last)| last)
     }
 
-    /// The last entry that is not among the newest `bytes`.
-    pub(crate) fn behind_last(&self, bytes: u64) -> Option<u64> {
-        self.wal.behind_last(bytes)
+    /// What these entries take of the disk.
+    pub(crate) fn bytes(&self, entries: Range<u64>) -> u64 {
+        self.wal.bytes(entries)
     }
 
     /// Hands the committed index to the WAL, whenever that next syncs.
@@ -201,6 +210,7 @@ impl RaftLogReader<TypeConfig> for Log {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {
+        let end = ONE_AT_A_TIME.try_with(|()| end.min(start + 1)).unwrap_or(end);
         self.read(self.clamp(&(start..end)), self.append_bytes_max)
     }
 }

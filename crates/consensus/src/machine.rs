@@ -298,6 +298,10 @@ impl RaftStateMachine<TypeConfig> for Machine {
         assert_eq!(&record.meta(), meta, "a snapshot is what its metadata says");
         blocking(|| install::install(&self.store, &record))?;
         Reached::SnapshotInstalled.note();
+        tracing::info!(
+            group = self.store.group,
+            "the leader's log does not reach back, a copy of its state is installed"
+        );
         if let Some(mut incoming) = incoming {
             incoming.installed = true;
         }

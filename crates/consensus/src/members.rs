@@ -33,7 +33,7 @@ pub enum Former {
 }
 
 /// Entries that a replica may lack and still count as caught up.
-const LAG_MAX: u64 = 1000;
+pub const CAUGHT_UP_LAG_MAX: u64 = 1000;
 
 impl Group {
     /// This replica.
@@ -144,7 +144,7 @@ impl Group {
         let last = metrics.last_log_index.unwrap_or(0);
         let clock = &self.shared.sleeper.clock;
         let trusted = self.shared.timing.lease_trusted.min(clock.since_wake());
-        matched.is_some_and(|matched| matched.index + LAG_MAX >= last)
+        matched.is_some_and(|matched| matched.index + CAUGHT_UP_LAG_MAX >= last)
             && acked.is_some_and(|acked| clock.elapsed(*acked) < trusted)
     }
 }

@@ -6,6 +6,7 @@
 
 use std::future::Future;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
@@ -29,16 +30,18 @@ use tokio::time::Instant;
 use crate::codec::{self, DecodeError, proto};
 use crate::copy::Pace;
 use crate::gather::Gatherer;
+use crate::log::one_at_a_time;
 use crate::machine::{Store, blocking};
 use crate::news::News;
 use crate::snapshot::{SnapshotData, SnapshotView};
 use crate::types::{Entry, Snapshot, TypeConfig, Vote};
+use crate::window::{Share, Windows};
 use crate::{ReplicaId, Transport, TransportError};
 
 /// The most append requests to one follower without an answer.
 const APPENDS_IN_FLIGHT: usize = 8;
-/// Requests with fewer bytes of old entries are not paced.
-const COPY_BYTES_MIN: u64 = 64 << 10;
+/// Requests with fewer bytes of old entries wait for nothing.
+const OLD_BYTES_MIN: u64 = 32 << 10;
 /// How long storing one chunk may take the receiver.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long the receiver may take to put a complete snapshot into its place.
@@ -56,6 +59,7 @@ pub(crate) struct Network {
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) gatherer: Arc<Gatherer>,
     pub(crate) pace: Arc<Pace>,
+    pub(crate) windows: Arc<Windows>,
     pub(crate) store: Arc<Store>,
     pub(crate) entropy: Arc<dyn Entropy>,
     pub(crate) replica: ReplicaId,
@@ -71,17 +75,19 @@ pub(crate) struct Client {
     target: ReplicaId,
     /// `None` for heartbeats: as long as openraft says.
     append_timeout: Option<Duration>,
+    /// The last entries got no answer. Raft tries five times a second, also for days: one entry is enough for that.
+    is_silent: AtomicBool,
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {
     type Network = Client;
 
     async fn new_client(&mut self, target: u64, (): &()) -> Client {
-        Client { network: self.clone(), target: ReplicaId::of_raft(target), append_timeout: Some(self.append_timeout) }
+        Client::new(self.clone(), target, Some(self.append_timeout))
     }
 
     async fn new_heartbeat_client(&mut self, target: u64, (): &()) -> Client {
-        Client { network: self.clone(), target: ReplicaId::of_raft(target), append_timeout: None }
+        Client::new(self.clone(), target, None)
     }
 }
 
@@ -90,6 +96,10 @@ fn malformed(error: impl Into<DecodeError>) -> RPCError<TypeConfig> {
 }
 
 impl Client {
+    fn new(network: Network, target: u64, append_timeout: Option<Duration>) -> Self {
+        Self { network, target: ReplicaId::of_raft(target), append_timeout, is_silent: AtomicBool::new(false) }
+    }
+
     /// One request and its answer. The request is handed to the transport at once, not
     /// when the future is first polled.
     fn call(
@@ -126,7 +136,7 @@ impl Client {
         request: AppendEntriesRequest<TypeConfig>,
         timeout: Duration,
     ) -> impl Future<Output = Rpc<AppendEntriesResponse<TypeConfig>>> + Send + use<> {
-        let kind = proto::request::Kind::Append(codec::encode_append(request));
+        let kind = proto::request::Kind::Append(codec::encode_append(request, self.network.store.purges.keep_from()));
         let answer = self.call(RPCTypes::AppendEntries, kind, timeout);
         async move {
             match answer.await? {
@@ -136,20 +146,20 @@ impl Client {
         }
     }
 
-    /// Many old entries for a replica that does not vote yet are a copy of the state, too: nobody waits
-    /// for them. A few are how a learner of group 0 keeps up.
-    fn copied_bytes(&self, entries: &[Entry]) -> Option<u64> {
-        let last = entries.last()?.log_id.index;
-        let applied = self.network.store.applied.borrow();
-        let is_old = applied.log_id.is_some_and(|applied| last < applied.index);
-        if !is_old || applied.membership.voter_ids().any(|voter| voter == self.target.to_raft()) {
-            return None;
-        }
+    /// Of entries that were committed without this follower, if they are many. A few are how a learner of group 0 keeps up.
+    fn old_bytes(&self, entries: &[Entry]) -> Option<u64> {
         let bytes = entries.iter().map(|entry| match &entry.payload {
             EntryPayload::Normal(command) => command.bytes.len() as u64,
             _ => 0,
         });
-        Some(bytes.sum()).filter(|bytes| *bytes >= COPY_BYTES_MIN)
+        let bytes = Some(bytes.sum()).filter(|bytes| *bytes >= OLD_BYTES_MIN)?;
+        let last = entries.last()?.log_id.index;
+        self.network.store.applied.borrow().log_id.is_some_and(|applied| last < applied.index).then_some(bytes)
+    }
+
+    /// For a replica that does not vote yet old entries are a copy of the state, too: nobody waits for them.
+    fn is_learner(&self) -> bool {
+        self.network.store.applied.borrow().membership.voter_ids().all(|voter| voter != self.target.to_raft())
     }
 
     async fn ask_vote(&self, kind: proto::request::Kind, timeout: Duration) -> Rpc<VoteResponse<TypeConfig>> {
@@ -197,6 +207,9 @@ impl Client {
         let mut sent = response.size_bytes;
         loop {
             let theirs: Vote = response.vote.ok_or_else(|| malformed(DecodeError::Missing("vote")))?.into();
+            if response.installed {
+                store.purges.note_copied(self.target.to_raft(), view.record.log_id);
+            }
             if response.installed || theirs > vote {
                 store.copies.arrived(view, self.target.to_raft());
                 return Ok(SnapshotResponse::new(theirs));
@@ -240,15 +253,16 @@ impl RaftNetworkV2<TypeConfig> for Client {
     {
         let timeout = self.append_timeout.unwrap_or(option.hard_ttl());
         let client: &'s Self = self;
-        let send = move |request: AppendEntriesRequest<TypeConfig>| {
+        let send = move |request: AppendEntriesRequest<TypeConfig>, share: Option<Share>| {
             let previous = request.prev_log_id;
             let last = request.entries.last().map(|entry| entry.log_id).or(previous);
-            let bytes = client.copied_bytes(&request.entries);
+            let bytes = share.as_ref().filter(|_| client.is_learner()).and_then(|_| client.old_bytes(&request.entries));
             let reached = request.entries.last().map(|entry| entry.log_id.index);
             let (answer, pace) = (client.append(request, timeout), &client.network.pace);
             async move {
                 let began = Instant::now();
                 let answer = answer.await?;
+                drop(share);
                 if reached.is_some_and(|index| client.network.store.purges.has_overtaken(index)) {
                     let (group, node) = (client.network.group, client.target.node.0);
                     tracing::warn!(group, node, "a follower is slower than the log grows, and gets a copy");
@@ -262,6 +276,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         };
         let mut in_flight = FuturesOrdered::new();
         let mut news = News::new(client.network.group);
+        let mut gate = client.network.windows.gate(client.target.node);
         let mut input_ended = false;
         let mut failed = false;
         let answers = stream::poll_fn(move |cx| {
@@ -269,18 +284,28 @@ impl RaftNetworkV2<TypeConfig> for Client {
                 return Poll::Ready(None);
             }
             while !input_ended && in_flight.len() < APPENDS_IN_FLIGHT {
-                match input.poll_next_unpin(cx) {
-                    Poll::Ready(Some(request)) => in_flight.extend(news.sift(request).map(send)),
-                    Poll::Ready(None) => input_ended = true,
-                    Poll::Pending => break,
+                let Poll::Ready(passed) = gate.poll(cx) else { break };
+                if let Some((request, share)) = passed {
+                    in_flight.push_back(send(request, Some(share)));
+                    continue;
+                }
+                let mut poll = || input.poll_next_unpin(cx);
+                let next = if client.is_silent.load(Ordering::Relaxed) { one_at_a_time(poll) } else { poll() };
+                let Poll::Ready(next) = next else { break };
+                input_ended = next.is_none();
+                let Some(request) = next.and_then(|request| news.sift(request)) else { continue };
+                match client.old_bytes(&request.entries) {
+                    Some(bytes) => gate.enter(request, bytes),
+                    None => in_flight.push_back(send(request, None)),
                 }
             }
-            in_flight.extend(news.due(input_ended, cx).map(send));
+            in_flight.extend(news.due(input_ended, cx).map(|request| send(request, None)));
             match in_flight.poll_next_unpin(cx) {
                 Poll::Ready(None) if !input_ended => Poll::Pending,
                 Poll::Ready(Some(answer)) => {
                     // Whatever follows a refused request does not fit the follower's log.
                     failed = !matches!(answer, Ok(Ok(_)));
+                    client.is_silent.store(answer.is_err(), Ordering::Relaxed);
                     Poll::Ready(Some(answer))
                 }
                 other => other,

@@ -1,27 +1,41 @@
-//! How far a group's log is purged at a checkpoint, and for how long a follower may hold that up.
+//! How far the logs of a node are purged. An entry goes once it is durable in the state, unless a follower lacks it: what
+//! that one has missed is usually far less than a copy of the state. The leader tells the others, since they may lead next.
 //!
-//! Raft purges nothing while a follower that answers needs any of what is to go. If each checkpoint asked for more, one that
-//! stays behind would hold up all purging for ever. So no more is asked for until the last is done. A follower that is
-//! slower than the log grows is *overtaken* in the end: its stream is broken, and it gets a copy of the state.
+//! ```text
+//!   purged │ lacking, kept within the node's budget │ not durable in the state yet │
+//!      keep_from
+//! ```
+//! Beyond the budget Raft is asked to purge anyway, and puts that off while a follower that answers needs any of it. If each
+//! checkpoint asked for more, one that stays behind would hold up all purging for ever. So no more is asked for until the last is
+//! done. A follower that is slower than the log grows is *overtaken* in the end: its stream is broken, and it gets a copy.
 
-use std::sync::Mutex;
+use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
+use futures_util::future::join_all;
+use openraft::LogIdOptionExt as _;
+use openraft::metrics::RaftMetrics;
 use openraft::rt::WatchReceiver as _;
 use tokio::time::timeout;
 
-use crate::Config;
 use crate::host::Replica;
+use crate::types::{LogId, TypeConfig};
 
 /// Checkpoints for which any follower may hold up a purge.
 const PATIENCE_MIN: u32 = 16;
-/// A state machine that is busy for longer has its log purged with the next checkpoint.
+/// A state machine that is busy for longer has its log purged the next time.
 const SNAPSHOT_WAIT: Duration = Duration::from_secs(1);
 
 /// Of one replica.
 #[derive(Default)]
 pub(crate) struct Purges {
+    /// The first entry that some follower lacks, as the leader said last.
+    keep_from: AtomicU64,
+    /// Where the copies end that followers have installed. Raft hears of that a moment later.
+    copied: Mutex<BTreeMap<u64, Option<LogId>>>,
     last: Mutex<Asked>,
     /// A follower that has not got to this index is not waited for.
     overdue: AtomicU64,
@@ -47,15 +61,52 @@ enum Hold {
     Copy,
 }
 
+/// What is in the log of a replica, and durable in its state.
+struct Purgeable {
+    entries: Range<u64>,
+    /// The end of them that some follower lacks.
+    lacking: Range<u64>,
+    hold: Hold,
+}
+
 impl Purges {
+    pub(crate) fn keep_from(&self) -> u64 {
+        self.keep_from.load(Ordering::Relaxed)
+    }
+
+    /// 0 is from a leader that does not know yet, or of a version that does not tell.
+    pub(crate) fn hear(&self, keep_from: u64) {
+        if keep_from > 0 {
+            self.keep_from.store(keep_from, Ordering::Relaxed);
+        }
+    }
+
+    /// Who leads works out what it tells.
+    pub(crate) fn note_followers(&self, metrics: &RaftMetrics<TypeConfig>) {
+        let Some(followers) = &metrics.replication else { return };
+        let mut copied = lock(&self.copied);
+        copied.retain(|_, through| *through >= metrics.purged);
+        let matched = followers.iter().map(|(id, matched)| copied.get(id).copied().flatten().max(*matched));
+        let lacking = matched.filter_map(|matched| first_lacking(matched, metrics.purged, metrics.current_term));
+        self.keep_from.store(lacking.min().unwrap_or(0), Ordering::Relaxed);
+    }
+
+    pub(crate) fn note_copied(&self, follower: u64, through: Option<LogId>) {
+        lock(&self.copied).insert(follower, through);
+    }
+
+    pub(crate) fn count_checkpoint(&self) {
+        let mut last = lock(&self.last);
+        last.age = last.age.saturating_add(1);
+    }
+
     pub(crate) fn has_overtaken(&self, matched: u64) -> bool {
         matched < self.overdue.load(Ordering::Relaxed)
     }
 
-    /// Counts a checkpoint. Says whether Raft is to be asked for the purge `through`.
-    fn ask(&self, through: Option<u64>, hold: Hold) -> bool {
-        let mut last = self.last.lock().expect("no panic while held");
-        last.age = last.age.saturating_add(1);
+    /// Says whether Raft is to be asked for the purge `through`.
+    fn ask(&self, through: u64, hold: Hold) -> bool {
+        let mut last = lock(&self.last);
         match hold {
             Hold::Copy => return false,
             Hold::Followers { purged } if purged < last.through => {
@@ -66,43 +117,82 @@ impl Purges {
             }
             Hold::Followers { .. } | Hold::Nobody => {}
         }
-        *last = Asked { through: through.max(last.through), age: 0, patience: last.age.max(PATIENCE_MIN) };
+        *last = Asked { through: last.through.max(Some(through)), age: 0, patience: last.age.max(PATIENCE_MIN) };
         true
     }
 }
 
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().expect("no panic while held")
+}
+
+/// Purges the logs of all `replicas` of a node, but for `budget` bytes that followers lack.
+pub(crate) async fn purge_logs(replicas: &[Replica], budget: u64) {
+    let purgeable: Vec<_> = replicas.iter().map(Replica::purgeable).collect();
+    let bytes = replicas.iter().zip(&purgeable).map(|(replica, of)| replica.log.bytes(of.lacking.clone()));
+    let is_kept = within(&bytes.collect::<Vec<_>>(), budget);
+    let purges = replicas.iter().zip(purgeable).zip(is_kept).filter_map(|((replica, of), is_kept)| {
+        let end = if is_kept { of.lacking.start } else { of.entries.end };
+        (of.entries.start < end).then(|| replica.purge(end - 1, of.hold))
+    });
+    join_all(purges).await;
+}
+
+/// Which of them fit. The longest go first, and whole: the rest of a log is of no use without its beginning.
+fn within(bytes: &[u64], budget: u64) -> Vec<bool> {
+    let mut order: Vec<_> = (0..bytes.len()).collect();
+    order.sort_by_key(|&at| bytes[at]);
+    let (mut fits, mut sum) = (vec![false; bytes.len()], 0);
+    for at in order {
+        sum += bytes[at];
+        fits[at] = sum <= budget;
+    }
+    fits
+}
+
+/// The first entry that is of use to a follower which has `matched` the leader of `term`. None is, if it needs a copy anyway.
+fn first_lacking(matched: Option<LogId>, purged: Option<LogId>, term: u64) -> Option<u64> {
+    match matched {
+        Some(_) => (matched >= purged).then(|| matched.next_index()),
+        // It has not answered this leader yet, and so has nothing of this term.
+        None => purged.is_none_or(|id| id.leader_id.term < term).then(|| purged.next_index()),
+    }
+}
+
 impl Replica {
-    /// A checkpoint has made the state durable up to the index `durable`.
-    pub(crate) async fn purge(&self, durable: u64, config: &Config) {
+    fn purgeable(&self) -> Purgeable {
         let (raft, store) = (&self.group.shared.raft, &self.group.shared.store);
-        // Raft purges only what is in a snapshot. To ask it fails only when the group has stopped.
-        if raft.trigger().snapshot().await.is_err() {
-            return;
-        }
-        let mut metrics = raft.metrics();
-        let built = async {
-            while metrics.borrow_watched().snapshot.is_none_or(|id| id.index < durable)
-                && metrics.changed().await.is_ok()
-            {}
-        };
-        timeout(SNAPSHOT_WAIT, built).await.ok();
-        let (purged, snapshot, leads) = {
-            let metrics = metrics.borrow_watched();
-            (metrics.purged.map(|id| id.index), metrics.snapshot.map(|id| id.index), metrics.state.is_leader())
-        };
-        // Fewer entries are not worth a write.
-        let least = purged.unwrap_or(0) + config.log_keep_entries / 8;
-        let by_entries = durable.checked_sub(config.log_keep_entries).filter(|index| *index >= least);
-        let through = by_entries.max(self.log.behind_last(config.log_keep_bytes)).min(snapshot);
-        let hold = match (store.copies.need_the_log(), leads) {
+        // First: a copy that is over by now is among those that were noted.
+        let is_copying = store.copies.need_the_log();
+        let metrics = raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let purged = metrics.purged;
+        store.purges.note_followers(&metrics);
+        let start = purged.next_index();
+        let end = store.durable.borrow().as_ref().and_then(|meta| meta.last_log_id).next_index().max(start);
+        let hold = match (is_copying, metrics.state.is_leader()) {
             (true, _) => Hold::Copy,
-            (false, true) => Hold::Followers { purged },
+            (false, true) => Hold::Followers { purged: purged.index() },
             (false, false) => Hold::Nobody,
         };
-        if store.purges.ask(through, hold)
-            && let Some(index) = through
-        {
-            raft.trigger().purge_log(index).await.ok();
+        Purgeable { entries: start..end, lacking: store.purges.keep_from().clamp(start, end)..end, hold }
+    }
+
+    async fn purge(&self, through: u64, hold: Hold) {
+        let (raft, store) = (&self.group.shared.raft, &self.group.shared.store);
+        let mut metrics = raft.metrics();
+        // Raft purges only what is in a snapshot. To ask it fails only when the group has stopped.
+        if metrics.borrow_watched().snapshot.index() < Some(through) && raft.trigger().snapshot().await.is_err() {
+            return;
+        }
+        let built = async {
+            while metrics.borrow_watched().snapshot.index() < Some(through) {
+                metrics.changed().await.ok()?;
+            }
+            Some(())
+        };
+        if timeout(SNAPSHOT_WAIT, built).await == Ok(Some(())) && store.purges.ask(through, hold) {
+            raft.trigger().purge_log(through).await.ok();
         }
     }
 }
@@ -110,14 +200,36 @@ impl Replica {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::types::log_id;
 
     #[test]
     fn after_a_copy_a_follower_has_as_long_to_catch_up_as_that_took() {
         let (purges, behind) = (Purges::default(), Hold::Followers { purged: None });
-        assert!((1..100).all(|_| !purges.ask(Some(5), Hold::Copy)));
-        assert!(purges.ask(Some(1000), behind));
-        assert!((1..100).all(|_| !purges.ask(Some(2000), behind) && !purges.has_overtaken(0)));
-        assert!(purges.ask(Some(2000), behind));
+        let after_a_checkpoint = |through, hold| {
+            purges.count_checkpoint();
+            purges.ask(through, hold)
+        };
+        assert!((1..100).all(|_| !after_a_checkpoint(5, Hold::Copy)));
+        assert!(after_a_checkpoint(1000, behind));
+        assert!((1..100).all(|_| !after_a_checkpoint(2000, behind) && !purges.has_overtaken(0)));
+        assert!((1..100).all(|_| !purges.ask(2000, behind)), "a log that does not grow overtakes nobody");
+        assert!(after_a_checkpoint(2000, behind));
         assert_eq!([999, 1000].map(|matched| purges.has_overtaken(matched)), [true, false]);
+    }
+
+    #[test]
+    fn the_longest_logs_give_way() {
+        assert_eq!(within(&[30, 0, 50, 20], 100), [true; 4]);
+        assert_eq!(within(&[30, 0, 50, 20], 99), [true, true, false, true]);
+        assert_eq!(within(&[30, 0, 50, 20], 0), [false, true, false, false]);
+    }
+
+    #[test]
+    fn nothing_is_kept_for_a_follower_that_needs_a_copy_anyway() {
+        let purged = Some(log_id(2, 10));
+        let of = |matched| first_lacking(Some(log_id(2, matched)), purged, 2);
+        assert_eq!([9, 10, 15].map(of), [None, Some(11), Some(16)]);
+        assert_eq!([2, 3].map(|term| first_lacking(None, purged, term)), [None, Some(11)]);
+        assert_eq!(first_lacking(None, None, 2), Some(0));
     }
 }

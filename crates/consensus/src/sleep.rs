@@ -194,9 +194,11 @@ impl Receiver {
         let Some(tail) = self.settled_tail().await.filter(|tail| tail.vote == vote) else {
             return self.sleeper.wake();
         };
+        self.store.purges.note_followers(&self.raft.metrics().borrow_watched());
         let kind = proto::request::Kind::Sleep(proto::SleepRequest {
             vote: Some(vote.into()),
             last_log_id: tail.last.map(Into::into),
+            keep_from: self.store.purges.keep_from(),
         });
         let answers = others.iter().map(|id| {
             let ReplicaId { node, generation } = ReplicaId::of_raft(*id);

@@ -38,7 +38,7 @@ impl Watch {
         let mut before = SpaceLevel::Ample;
         loop {
             let spaces = self.measure().await;
-            let interval = interval(&spaces);
+            let (interval, spare) = (interval(&spaces), spare(self.reserve, &spaces));
             for ((volume, seen), shortage) in self.volumes.iter().zip(spaces).zip(&mut shortages) {
                 *shortage = judge(self.node_id, self.reserve, &**volume, seen, shortage.take());
             }
@@ -48,7 +48,7 @@ impl Watch {
                 tell(level, shortage.as_ref());
                 before = level;
             }
-            self.node.report_disk(shortage);
+            self.node.report_disk(shortage, spare);
             self.frontend.report_disk(level).await;
             tokio::time::sleep(interval).await;
         }
@@ -92,10 +92,18 @@ fn judge(
 
 /// Until the next look: shorter than it takes to fill what is left.
 fn interval(spaces: &[Seen]) -> Duration {
-    let seen = spaces.iter().filter_map(|seen| seen.as_ref().ok()?.as_ref());
-    let Some(free) = seen.map(|space| space.free).min() else { return INTERVAL_MAX };
+    let Some(free) = bounded(spaces).map(|space| space.free).min() else { return INTERVAL_MAX };
     let millis = free.saturating_mul(1000) / FILLED_PER_SECOND_MAX;
     Duration::from_millis(millis).clamp(INTERVAL_MIN, INTERVAL_MAX)
+}
+
+/// Bytes that are free beyond the reserve, where they are fewest.
+fn spare(reserve: DiskReserve, spaces: &[Seen]) -> u64 {
+    bounded(spaces).map(|space| space.free.saturating_sub(reserve.bytes(space.total))).min().unwrap_or(u64::MAX)
+}
+
+fn bounded(spaces: &[Seen]) -> impl Iterator<Item = &Space> {
+    spaces.iter().filter_map(|seen| seen.as_ref().ok()?.as_ref())
 }
 
 fn measure(volume: &dyn Volume) -> Seen {
@@ -138,6 +146,15 @@ mod tests {
         assert_eq!(judge(free(200), low.clone()), None);
         // There is no bound any more.
         assert_eq!(judge(Ok(None), low), None);
+    }
+
+    #[test]
+    fn the_fullest_volume_says_what_can_be_spared() {
+        let spare = |spaces: &[Seen]| spare(DiskReserve::Bytes(100), spaces);
+        let free = |free| Ok(Some(Space { free, total: 1000 }));
+        assert_eq!(spare(&[free(900), Ok(None), free(300)]), 200);
+        assert_eq!(spare(&[free(50)]), 0);
+        assert_eq!(spare(&[Ok(None)]), u64::MAX);
     }
 
     #[test]

@@ -154,7 +154,7 @@ fn configure(options: &mut Options, seed: u64) {
     let mut rng = StdRng::seed_from_u64(seed ^ 0x636f_6e66_6967_7572);
     options.consensus.checkpoint_interval = Duration::from_millis(rng.random_range(500..5_000));
     options.consensus.checkpoint_log_bytes = 0;
-    options.consensus.log_keep_entries = rng.random_range(8..200);
+    options.consensus.log_keep_bytes = rng.random_range(8..200) << 10;
     // As short as it can be: one round without work.
     options.consensus.sleep_after = rng.random_bool(0.75).then_some(Duration::from_millis(1));
     // Planted bugs must be found from outside.

@@ -423,10 +423,10 @@ impl GroupLog {
         self.cell.lock().bounds()
     }
 
-    /// The last durable entry that has at least `bytes` of others behind it on the disk.
+    /// What the durable records take of the disk that have any of these entries. Goes through all of them.
     #[must_use]
-    pub fn behind_last(&self, bytes: u64) -> Option<u64> {
-        self.cell.lock().behind_last(bytes)
+    pub fn bytes(&self, entries: Range<u64>) -> u64 {
+        self.cell.lock().bytes(entries)
     }
 
     /// Entries of `range`, stopping early past `bytes_max` (but at least one). Reads the

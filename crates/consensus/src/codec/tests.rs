@@ -93,7 +93,7 @@ proptest! {
             entries: (first..first + count).map(|index| Entry::new(log_id(9, index), EntryPayload::Blank)).collect(),
             leader_commit: previous,
         };
-        let read = decode_append(encode_append(request.clone())).unwrap();
+        let read = decode_append(encode_append(request.clone(), 0)).unwrap();
         prop_assert_eq!(format!("{read:?}"), format!("{request:?}"));
     }
 }

@@ -322,7 +322,7 @@ pub(super) fn proposal(term: Term, seq: u64, batch: Batch) -> Proposal {
     Proposal { fence: Fence { term, seq, shard_epoch: 1 }, writes: batch.into() }
 }
 
-/// Timing of the tests: the defaults, but no checkpoint unless the test asks for one.
+/// Timing of the tests: the defaults, but no checkpoint unless the test asks for one, and a few entries for followers.
 pub(super) fn config() -> Config {
-    Config { checkpoint_interval: Duration::from_secs(1_000_000), log_keep_entries: 4, ..Config::default() }
+    Config { checkpoint_interval: Duration::from_secs(1_000_000), log_keep_bytes: 512, ..Config::default() }
 }

@@ -90,7 +90,7 @@ async fn the_log_is_purged_below_a_checkpoint_and_still_restarts() {
         .shared
         .raft
         .wait(Some(PATIENCE))
-        .purged(Some(crate::types::log_id(term.0, index - 4)), "purged")
+        .purged(Some(crate::types::log_id(term.0, index)), "purged")
         .await
         .unwrap();
     assert_eq!(metrics.last_applied.map(|id| id.index), Some(index));
@@ -115,13 +115,13 @@ async fn a_state_that_is_older_than_the_log_is_refused() {
     }
     let index = group.status().applied_index;
     cluster.host(1).checkpoint().await;
-    let purged = Some(crate::types::log_id(term.0, index - 4));
+    let purged = Some(crate::types::log_id(term.0, index));
     group.shared.raft.wait(Some(PATIENCE)).purged(purged, "purged").await.unwrap();
     cluster.crash(1).await;
     let kv = std::mem::take(&mut cluster.nodes.get_mut(&1).unwrap().kv);
     let refused = cluster.try_restart(1, None).await;
     let Err(HostError::StateBehindLog { group, applied: 0, purged }) = refused else { panic!("{refused:?}") };
-    assert_eq!((group, purged), (GROUP, index - 4));
+    assert_eq!((group, purged), (GROUP, index));
     cluster.nodes.get_mut(&1).unwrap().kv = kv;
     cluster.restart(1).await;
     cluster.leader().await;

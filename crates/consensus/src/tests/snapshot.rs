@@ -55,30 +55,10 @@ async fn with_a_laggard_of(config: Config, entries: u64, bytes: usize) -> (Clust
     for id in cluster.up() {
         cluster.group(id).applied(last).await;
         cluster.host(id).checkpoint().await;
-        let keep = cluster.config.log_keep_entries;
         let purged = cluster.group(id).shared.raft.wait(Some(PATIENCE));
-        purged.metrics(|m| m.purged.is_some_and(|id| id.index + 2 * keep >= last), "purged").await.unwrap();
+        purged.metrics(|m| m.purged.is_some_and(|id| id.index == last), "purged").await.unwrap();
     }
     (cluster, laggard, term)
-}
-
-#[tokio::test(start_paused = true)]
-async fn large_entries_are_purged_before_they_are_many() {
-    let config = Config { log_keep_entries: 5_000, log_keep_bytes: 256 << 10, ..config() };
-    let cluster = Cluster::start(3, config).await;
-    let (leader, term) = cluster.leader().await;
-    let group = cluster.group(leader);
-    let last = put_many(&group, term, 1..=100, 20 << 10).await;
-    for id in cluster.up() {
-        cluster.group(id).applied(last).await;
-        cluster.host(id).checkpoint().await;
-        let purged = cluster.group(id).shared.raft.wait(Some(PATIENCE));
-        // 256 KiB are 13 such entries.
-        purged
-            .metrics(|m| m.purged.is_some_and(|id| id.index + 20 >= last && id.index < last), "purged")
-            .await
-            .unwrap();
-    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -232,15 +212,15 @@ async fn the_log_waits_for_a_copy_and_not_for_ever() {
     let purged = async || group.shared.raft.metrics().borrow_watched().purged.map_or(0, |id| id.index);
     let before = purged().await;
     let seq = group.next_seq(term).await.unwrap();
-    let last = put_many(&group, term, seq..=seq + 50, 10).await;
+    put_many(&group, term, seq..=seq + 50, 10).await;
     cluster.host(leader).checkpoint().await;
     tokio::time::sleep(Duration::from_secs(30)).await;
     assert_eq!(purged().await, before);
     tokio::time::sleep(Duration::from_secs(60)).await;
-    put_many(&group, term, seq + 51..=seq + 51, 10).await;
+    let last = put_many(&group, term, seq + 51..=seq + 51, 10).await;
     cluster.host(leader).checkpoint().await;
     let purged = group.shared.raft.wait(Some(PATIENCE));
-    purged.metrics(|m| m.purged.is_some_and(|id| id.index + 8 >= last), "purged").await.unwrap();
+    purged.metrics(|m| m.purged.is_some_and(|id| id.index == last), "purged").await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]

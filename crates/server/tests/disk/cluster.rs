@@ -38,7 +38,7 @@ async fn nodes() -> Vec<Node> {
     let members: Vec<_> = (1..=3).map(|id| Member { id: NodeId(id), peer_address: address() }).collect();
     // Together: a new cluster waits for all of its nodes.
     let nodes = futures_util::future::join_all((1..=3).map(async |id| {
-        let consensus = consensus::Config { log_keep_entries: 8, ..Default::default() };
+        let consensus = consensus::Config { log_keep_bytes: 4 << 10, ..Default::default() };
         let options = Options { members: members.clone(), shards: 2, consensus, ..Options::single(NodeId(id)) };
         Node::with(options, RESERVE_BYTES).await
     }))

@@ -21,6 +21,8 @@ const RECORD_BYTES_TARGET: usize = 256 << 10;
 const ENTRY_BYTES_MAX: usize = 256 << 20;
 /// What an entry in memory costs beyond its payload.
 const TAIL_ENTRY_BYTES: usize = 64;
+/// Room for so many places is kept by a group that has few.
+const PLACES_USUAL: usize = 4096;
 const METAS: usize = MetaKey::ALL.len();
 
 pub(super) struct GroupCell {
@@ -106,14 +108,12 @@ impl GroupState {
         (self.first < self.next).then(|| (self.first, self.next - 1))
     }
 
-    pub(super) fn behind_last(&self, bytes: u64) -> Option<u64> {
-        let mut behind = 0;
-        let place = self.places.iter().rev().find(|place| {
-            let is_found = behind >= bytes;
-            behind += u64::from(place.len);
-            is_found
-        });
-        place.map(|place| place.end - 1)
+    pub(super) fn bytes(&self, entries: Range<u64>) -> u64 {
+        if entries.is_empty() {
+            return 0;
+        }
+        let from = self.places.partition_point(|place| place.end <= entries.start);
+        self.places.range(from..).take_while(|place| place.first < entries.end).map(|place| u64::from(place.len)).sum()
     }
 
     pub(super) fn meta(&self, key: MetaKey) -> Option<Bytes> {
@@ -319,6 +319,10 @@ impl GroupState {
                 self.meta_places[MetaKey::Purged as usize] = Some(segment.clone());
                 if let Some(through) = through {
                     cut_through(&mut self.places, *through);
+                    // A log that was kept for a follower had millions.
+                    if self.places.capacity() > PLACES_USUAL.max(4 * self.places.len()) {
+                        self.places.shrink_to(2 * self.places.len());
+                    }
                 }
             }
             Command::Meta { key, .. } => self.meta_places[*key as usize] = Some(segment.clone()),

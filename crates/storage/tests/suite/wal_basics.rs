@@ -218,6 +218,18 @@ fn purging_also_past_the_end() {
 }
 
 #[test]
+fn entries_take_the_bytes_of_their_records() {
+    let bench = Bench::new(&config());
+    for first in [1, 3, 5] {
+        bench.wal.group(1).append(entries(first..first + 2, 4), bench.done());
+    }
+    let bench = bench.reopen(&config());
+    // A header, and two entries with their lengths.
+    let records = |entries| bench.wal.group(1).bytes(entries) / (40 + 2 * (4 + 4));
+    assert_eq!([0..99, 3..5, 2..4, 4..4, 7..9].map(records), [3, 1, 2, 0, 0]);
+}
+
+#[test]
 fn a_gap_is_refused() {
     let bench = Bench::new(&config());
     let refused = |group: GroupId, range: Range<u64>| {
