@@ -156,7 +156,7 @@ enum Cluster {
     Upgrade(Upgrade),
     /// Say which nodes live, whether every shard has a leader, and what that means.
     ///
-    /// Exit code 0: healthy. 3: nodes are dead or shards have no leader. 1: nobody answers.
+    /// Exit code 0: healthy. 3: nodes are dead or far behind, or shards have no leader. 1: nobody answers.
     Status(operators::Args),
     /// Say whether a node can be stopped without harm.
     ///

@@ -2,10 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use consensus::CAUGHT_UP_LAG_MAX;
+
 use crate::admin::proto::{GetClusterStatusResponse, GetStatusResponse, NodeStatus, ShardStatus};
 
 /// Entries that a copy may lack before anybody should wonder.
 const BEHIND_MAX: u64 = 10_000;
+const CATCHING_UP: &str = "still catching up:";
 
 /// The cluster as the nodes that answered describe it.
 #[derive(Clone, Debug)]
@@ -96,7 +99,7 @@ impl Cluster {
 
     /// How many more nodes may be lost, whichever they are. None: something has stopped already.
     fn spare(&self) -> Option<usize> {
-        let spare = |shard: &Shard| shard.live().checked_sub(shard.majority());
+        let spare = |shard: &Shard| shard.up_to_date().count().checked_sub(shard.majority());
         self.groups().map(spare).min().unwrap_or_default()
     }
 
@@ -112,6 +115,7 @@ impl Cluster {
             facts_stopped: stopped(&&self.facts),
             facts_under: is_under(&&self.facts),
             missing: self.missing(),
+            lagging: self.groups().flat_map(Shard::lagging).collect(),
             spare: self.spare(),
         }
     }
@@ -125,15 +129,16 @@ impl Cluster {
         if health.stopped > 0 || health.facts_stopped {
             return Some(format!("the cluster is not well already: {}", health.sentence()));
         }
-        let needs = |shard: &&Shard| shard.is_alive(node) && shard.live() <= shard.majority();
+        let needs = |shard: &&Shard| {
+            shard.is_alive(node) && shard.up_to_date().filter(|other| *other != node).count() < shard.majority()
+        };
         let (stopped, facts) = (self.shards.iter().filter(needs).count(), needs(&&self.facts));
-        match (stopped, facts) {
-            (0, false) => None,
-            (0, true) => Some(format!("without node {node} the cluster's own facts have no majority")),
-            (stopped, _) => {
-                Some(format!("without node {node}, {stopped} of {} shards have no majority", self.shards.len()))
-            }
-        }
+        let harm = match (stopped, facts) {
+            (0, false) => return None,
+            (0, true) => format!("without node {node} the cluster's own facts have no majority"),
+            (stopped, _) => format!("without node {node}, {stopped} of {} shards have no majority", self.shards.len()),
+        };
+        Some(harm + &clause(CATCHING_UP, &health.lagging))
     }
 }
 
@@ -169,6 +174,20 @@ impl Shard {
     /// Voters that answered.
     fn live(&self) -> usize {
         self.voters.iter().filter(|voter| self.copies.contains_key(voter)).count()
+    }
+
+    /// Voters that answered, and are far behind. Nothing is committed with them until they have caught up.
+    fn lagging(&self) -> impl Iterator<Item = u64> {
+        self.voters.iter().copied().filter(|voter| self.is_far_behind(*voter) == Some(true))
+    }
+
+    /// The other voters that answered.
+    fn up_to_date(&self) -> impl Iterator<Item = u64> {
+        self.voters.iter().copied().filter(|voter| self.is_far_behind(*voter) == Some(false))
+    }
+
+    fn is_far_behind(&self, node: u64) -> Option<bool> {
+        Some(self.committed().saturating_sub(self.copies.get(&node)?.last_log_index) > CAUGHT_UP_LAG_MAX)
     }
 
     pub(super) fn committed(&self) -> u64 {
@@ -207,6 +226,7 @@ pub(super) struct Health {
     facts_stopped: bool,
     facts_under: bool,
     missing: Vec<u64>,
+    lagging: BTreeSet<u64>,
     spare: Option<usize>,
 }
 
@@ -218,7 +238,8 @@ impl Health {
     pub(super) fn word(&self) -> &'static str {
         if self.stopped > 0 || self.facts_stopped {
             "unavailable"
-        } else if self.under_replicated > 0 || self.facts_under || !self.missing.is_empty() {
+        } else if self.under_replicated > 0 || self.facts_under || !self.missing.is_empty() || !self.lagging.is_empty()
+        {
             "degraded"
         } else {
             "healthy"
@@ -226,13 +247,8 @@ impl Health {
     }
 
     pub(super) fn sentence(&self) -> String {
-        let Self { shards, stopped, without_majority, missing, spare, .. } = self;
-        let missing = match missing.as_slice() {
-            [] => String::new(),
-            ids => {
-                format!("; no answer from {}", ids.iter().map(|id| format!("node {id}")).collect::<Vec<_>>().join(", "))
-            }
-        };
+        let Self { shards, stopped, without_majority, missing, lagging, spare, .. } = self;
+        let missing = clause("no answer from", missing) + &clause(CATCHING_UP, lagging);
         if *without_majority > 0 {
             return format!("{without_majority} of {shards} shards have lost the majority of their copies{missing}");
         }
@@ -249,6 +265,12 @@ impl Health {
             Some(spare) => format!("all {shards} shards have leaders, and {spare} more node(s) may be lost{missing}"),
         }
     }
+}
+
+/// What a sentence goes on with, if there are any such nodes.
+fn clause<'a>(words: &str, nodes: impl IntoIterator<Item = &'a u64>) -> String {
+    let nodes: Vec<_> = nodes.into_iter().map(|id| format!("node {id}")).collect();
+    if nodes.is_empty() { String::new() } else { format!("; {words} {}", nodes.join(", ")) }
 }
 
 #[cfg(test)]

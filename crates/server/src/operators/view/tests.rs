@@ -89,3 +89,21 @@ fn a_node_can_be_stopped_while_the_others_are_a_majority() {
     assert_eq!(harm(&two, 9).as_deref(), Some("there is no node 9"));
     assert!(harm(&cluster([true; 3], &[0]), 1).expect("no leader").starts_with("the cluster is not well already"));
 }
+
+#[test]
+fn a_node_that_is_back_counts_when_it_has_caught_up() {
+    let behind = |entries| {
+        let mut cluster = cluster([true; 3], &[1, 2]);
+        for (node, copy) in &mut cluster.shards[0].copies {
+            let index = 50_000 - if *node == 3 { entries } else { 0 };
+            (copy.committed_index, copy.last_log_index) = (index, index);
+        }
+        cluster
+    };
+    assert_eq!((behind(1000).health().word(), behind(1000).harm_of_stopping(2)), ("healthy", None));
+    let cluster = behind(1001);
+    let sentence = "all 2 shards have leaders, and the loss of one more node may stop some; still catching up: node 3";
+    assert_eq!((cluster.health().word(), cluster.health().sentence().as_str()), ("degraded", sentence));
+    let harm = "without node 2, 1 of 2 shards have no majority; still catching up: node 3";
+    assert_eq!([2, 3].map(|node| cluster.harm_of_stopping(node)), [Some(harm.to_owned()), None]);
+}
