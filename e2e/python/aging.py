@@ -21,6 +21,7 @@ from functools import partial
 from statistics import median
 
 from loads import SECONDS, WINDOW, bench, bench_command, in_short_turns, new_node, on_new_node
+from processes import peak_bytes, resident_bytes, settle
 from servers import DevServer, free_port
 from turns import OF_SHORT_TURNS, compare, tell
 
@@ -33,9 +34,6 @@ FEW = 20_000
 MANY = 200_000
 # Enough workflows to be of all shards.
 PROBES = 64
-QUIET_SECONDS = 3
-QUIET_CORES = 0.1
-SETTLING_SECONDS_MAX = 600
 
 
 def exactly(count: int, scenario: str, in_flight: int = 400) -> list[str]:
@@ -87,8 +85,7 @@ class Full(DevServer):
         print(f"{title}: timers were dated at most {late:.0f} ms late, and {self.executions():,} executions left after them", flush=True)
 
     def tell_memory(self, title: str) -> None:
-        status = dict(line.split(":", 1) for line in pathlib.Path(f"/proc/{self.process.pid}/status").read_text().splitlines())
-        now, most = (int(status[name].split()[0]) * 1024 / 1e6 for name in ("VmRSS", "VmHWM"))
+        now, most = resident_bytes(self.process.pid) / 1e6, peak_bytes(self.process.pid) / 1e6
         print(f"{title}: {now:.0f} MB resident, {most:.0f} MB at most", flush=True)
 
     def tell_disk(self, title: str, count: int) -> None:
@@ -111,18 +108,10 @@ class Full(DevServer):
         self.settle(title)
         self.tell_disk(title, count)
 
-    def cpu_seconds(self) -> float:
-        user, system = pathlib.Path(f"/proc/{self.process.pid}/stat").read_text().rsplit(")", 1)[1].split()[11:13]
-        return (int(user) + int(system)) / os.sysconf("SC_CLK_TCK")
-
     def settle(self, title: str) -> None:
         """Files that are still being merged are a cost of the filling, and not of the load that comes next."""
-        used = [self.cpu_seconds()]
-        while len(used) <= QUIET_SECONDS or used[-1] - used[-1 - QUIET_SECONDS] > QUIET_CORES * QUIET_SECONDS:
-            assert len(used) < SETTLING_SECONDS_MAX, "the node stays busy without a load"
-            time.sleep(1)
-            used.append(self.cpu_seconds())
-        print(f"{title}: quiet after {len(used) - 1} s, and {used[-1] - used[0]:.1f} s of CPU", flush=True)
+        seconds, used = settle(self.pids)
+        print(f"{title}: quiet after {seconds} s, and {used:.1f} s of CPU", flush=True)
 
     def restart(self, *environment: str) -> float:
         """Seconds from a kill until workflows with an activity are done."""

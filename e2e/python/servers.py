@@ -187,6 +187,9 @@ class Cluster:
                 return json.loads(done.stdout)["leader"]
         raise RuntimeError(f"no node knows the leader of {workflow_id}")
 
+    def pid(self, node_id: int) -> int:
+        return self.restarted[node_id].pid if node_id in self.restarted else self.node(node_id)["pid"]
+
     def kill(self, node_id: int) -> None:
         if again := self.restarted.pop(node_id, None):
             again.kill()
@@ -195,8 +198,8 @@ class Cluster:
             os.kill(self.node(node_id)["pid"], signal.SIGKILL)
 
     def command_of(self, node_id: int) -> list[str]:
-        """The argv of a node that is still the one which the cluster started."""
-        raw = pathlib.Path(f"/proc/{self.node(node_id)['pid']}/cmdline").read_text()
+        """The argv of a node that runs."""
+        raw = pathlib.Path(f"/proc/{self.pid(node_id)}/cmdline").read_text()
         return raw.rstrip("\0").split("\0")
 
     def start(self, node_id: int, command: list[str]) -> None:

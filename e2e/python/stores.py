@@ -5,24 +5,17 @@
 Merges are rare and long, so that no window of a load shows them: their CPU is that of the engine's thread over the whole filling.
 """
 
-import os
-import pathlib
 import sys
 import tempfile
 
 from aging import Full, exactly
 from copies import new_copy
 from loads import in_short_turns
+from processes import thread_seconds
 from turns import take_turns, tell
 
-# Enough for two merges, and for a log that has found its length.
+# Enough for merges, and for a log that has found its length.
 WORKFLOWS = 400_000
-
-
-def merging_seconds(node: Full) -> float:
-    threads = (stat.read_text() for stat in pathlib.Path(f"/proc/{node.process.pid}/task").glob("*/stat"))
-    user, system = next(stat for stat in threads if "(state-files)" in stat).rsplit(")", 1)[1].split()[11:13]
-    return (int(user) + int(system)) / os.sysconf("SC_CLK_TCK")
 
 
 def restart(node: Full) -> dict:
@@ -44,7 +37,8 @@ def main() -> None:
             for name, node, report in zip(("after", "before"), (one, other), reports):
                 node.settle(name)
                 cpu, written = report["server_cpu_ms_each"], report["server_written_bytes_each"] / 1e3
-                print(f"{name}: {cpu:.3f} ms of CPU and {written:.1f} KB written each, {merging_seconds(node):.2f} s for merges in all")
+                merging = thread_seconds(node.process.pid, "state-files")
+                print(f"{name}: {cpu:.3f} ms of CPU and {written:.1f} KB written each, {merging:.2f} s for merges in all")
                 node.tell_memory(name)
                 node.tell_disk(name, count)
             restarts = take_turns(pairs, lambda: restart(one), lambda: restart(other))
