@@ -130,24 +130,20 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 pub(crate) async fn purge_logs(replicas: &[Replica], budget: u64) {
     let purgeable: Vec<_> = replicas.iter().map(Replica::purgeable).collect();
     let bytes = replicas.iter().zip(&purgeable).map(|(replica, of)| replica.log.bytes(of.lacking.clone()));
-    let is_kept = within(&bytes.collect::<Vec<_>>(), budget);
-    let purges = replicas.iter().zip(purgeable).zip(is_kept).filter_map(|((replica, of), is_kept)| {
-        let end = if is_kept { of.lacking.start } else { of.entries.end };
+    let bytes: Vec<_> = bytes.collect();
+    let bytes_max = kept_bytes_max(&bytes, budget);
+    let purges = replicas.iter().zip(purgeable).zip(bytes).filter_map(|((replica, of), bytes)| {
+        // The rest of a log is of no use without its beginning.
+        let end = if bytes <= bytes_max { of.lacking.start } else { of.entries.end };
         (of.entries.start < end).then(|| replica.purge(end - 1, of.hold))
     });
     join_all(purges).await;
 }
 
-/// Which of them fit. The longest go first, and whole: the rest of a log is of no use without its beginning.
-fn within(bytes: &[u64], budget: u64) -> Vec<bool> {
-    let mut order: Vec<_> = (0..bytes.len()).collect();
-    order.sort_by_key(|&at| bytes[at]);
-    let (mut fits, mut sum) = (vec![false; bytes.len()], 0);
-    for at in order {
-        sum += bytes[at];
-        fits[at] = sum <= budget;
-    }
-    fits
+/// Beyond the budget all logs go that are not short. One by one, the last would stay for as long as it takes to fill the budget
+/// alone, and be moved from segment to segment all that time.
+fn kept_bytes_max(bytes: &[u64], budget: u64) -> u64 {
+    if bytes.iter().sum::<u64>() <= budget { budget } else { budget / 2 / bytes.len() as u64 }
 }
 
 /// The first entry that is of use to a follower which has `matched` the leader of `term`. None is, if it needs a copy anyway.
@@ -218,10 +214,11 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_logs_give_way() {
-        assert_eq!(within(&[30, 0, 50, 20], 100), [true; 4]);
-        assert_eq!(within(&[30, 0, 50, 20], 99), [true, true, false, true]);
-        assert_eq!(within(&[30, 0, 50, 20], 0), [false, true, false, false]);
+    fn beyond_the_budget_only_short_logs_stay() {
+        let kept = |budget| [28, 0, 40, 30, 2].map(|bytes| bytes <= kept_bytes_max(&[28, 0, 40, 30, 2], budget));
+        assert_eq!(kept(100), [true; 5]);
+        assert_eq!(kept(99), [false, true, false, false, true]);
+        assert_eq!(kept(0), [false, true, false, false, false]);
     }
 
     #[test]
