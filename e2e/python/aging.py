@@ -11,7 +11,6 @@ How the first went is drawn to `soak.svg` in the current directory. What reaches
 
 import json
 import os
-import pathlib
 import subprocess
 import sys
 import tempfile
@@ -21,7 +20,7 @@ from functools import partial
 from statistics import median
 
 from loads import SECONDS, WINDOW, bench, bench_command, in_short_turns, new_node, on_new_node
-from processes import peak_bytes, resident_bytes, settle
+from processes import peak_bytes, resident_bytes, settle, written_bytes
 from servers import DevServer, free_port
 from turns import OF_SHORT_TURNS, compare, tell
 
@@ -94,15 +93,11 @@ class Full(DevServer):
         state, log = (int(size.split()[0]) for size in sizes)
         print(f"{title}: {state / count / 1e3:.2f} KB of state each, {log / 1e6:.0f} MB of log", flush=True)
 
-    def written(self) -> int:
-        device = os.stat(self.data).st_dev
-        return int(pathlib.Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat").read_text().split()[6]) * 512
-
     def fill(self, title: str, count: int, load: list[str]) -> None:
         os.sync()
-        before = self.written()
+        before = written_bytes(self.data)
         report = self.bench(load)
-        written = (self.written() - before) / count / 1e3
+        written = (written_bytes(self.data) - before) / count / 1e3
         print(f"{title}: {report['per_second']:.0f}/s, {report['server_cpu_ms_each']:.3f} ms of CPU and {written:.1f} KB to the device each")
         self.tell_memory(title)
         self.settle(title)

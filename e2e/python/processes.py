@@ -24,21 +24,23 @@ def seconds_in(stat: str) -> float:
     return (int(user) + int(system)) / os.sysconf("SC_CLK_TCK")
 
 
-def field(pid: int, file: str, name: str) -> int:
-    fields = dict(line.split(":", 1) for line in pathlib.Path(f"/proc/{pid}/{file}").read_text().splitlines())
-    return int(fields[name].split()[0])
+def status_bytes(pid: int, name: str) -> int:
+    fields = dict(line.split(":", 1) for line in pathlib.Path(f"/proc/{pid}/status").read_text().splitlines())
+    return int(fields[name].split()[0]) * 1024
 
 
 def resident_bytes(pid: int) -> int:
-    return field(pid, "status", "VmRSS") * 1024
+    return status_bytes(pid, "VmRSS")
 
 
 def peak_bytes(pid: int) -> int:
-    return field(pid, "status", "VmHWM") * 1024
+    return status_bytes(pid, "VmHWM")
 
 
-def written_bytes(pid: int) -> int:
-    return field(pid, "io", "write_bytes")
+def written_bytes(path: str) -> int:
+    """By all, to the device that has `path`. What Linux counts for a process can be a hundred times as much."""
+    device = os.stat(path).st_dev
+    return int(pathlib.Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat").read_text().split()[6]) * 512
 
 
 def settle(pids: list[int]) -> tuple[int, float]:
