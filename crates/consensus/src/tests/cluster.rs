@@ -451,6 +451,8 @@ async fn a_quorum_that_was_away_for_a_moment_finds_its_leader_again() {
     cluster.net.isolate(others[0], &others[1..]);
     tokio::time::sleep(Duration::from_secs(4)).await;
     cluster.net.heal();
+    // They answer, and do not ask: one that campaigns before the next heartbeat may well be elected.
+    others.iter().for_each(|other| cluster.net.silence_after(*other, 0));
     cluster.group(leader).propose(proposal(term, 1, put("key", "1"))).await.unwrap();
 }
 
