@@ -8,7 +8,7 @@
 //! ```
 //! Not for entries: those must not wait for each other.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -32,6 +32,8 @@ pub(crate) const NODE: GroupId = GroupId::MAX;
 
 /// How long a request waits for others. A fraction of the interval of heartbeats.
 const WINDOW: Duration = Duration::from_millis(20);
+/// Enough for a group that is stuck no more.
+const PATIENCE_IF_STUCK: Duration = Duration::from_millis(25);
 
 type Answer = Result<Bytes, TransportError>;
 
@@ -165,23 +167,45 @@ fn decode(answer: Bytes, expected: usize) -> Result<Vec<Answer>, TransportError>
     }
 }
 
-/// Has each group answer its part. One that takes longer than `patience` does not keep the
-/// others' answers back.
+/// The receiving side: how long the answers of some groups wait for those of the others.
+pub(crate) struct Patience {
+    usual: Duration,
+    /// Those whose last answer took longer are hardly waited for. Or over a long way all answers would be too late, for as
+    /// long as one group is stuck.
+    stuck: Mutex<BTreeSet<GroupId>>,
+}
+
+impl Patience {
+    pub(crate) fn new(usual: Duration) -> Arc<Self> {
+        Arc::new(Self { usual, stuck: Mutex::default() })
+    }
+
+    async fn wait(&self, group: GroupId, answer: impl Future<Output = Answer>) -> proto::gathered_response::Item {
+        let stuck = || self.stuck.lock().expect("no panic while held");
+        let patience = if stuck().contains(&group) { PATIENCE_IF_STUCK } else { self.usual };
+        let Ok(answer) = timeout(patience, answer).await else {
+            stuck().insert(group);
+            return refused("no answer in time".to_owned());
+        };
+        stuck().remove(&group);
+        match answer {
+            Ok(response) => proto::gathered_response::Item { response, refused: String::new() },
+            Err(error) => refused(error.to_string()),
+        }
+    }
+}
+
+/// Has each group answer its part.
 pub(crate) fn serve(
     handler: &dyn RaftHandler,
     gathered: proto::GatheredRequest,
-    patience: Duration,
+    patience: Arc<Patience>,
 ) -> impl Future<Output = proto::GatheredResponse> + Send + 'static + use<> {
     // Begun here, in the order of the requests.
-    let answers: Vec<_> = gathered.items.into_iter().map(|item| handler.handle(item.group, item.request)).collect();
+    let answers = gathered.items.into_iter().map(|item| (item.group, handler.handle(item.group, item.request)));
+    let answers: Vec<_> = answers.collect();
     async move {
-        let answers = answers.into_iter().map(|answer| async move {
-            match timeout(patience, answer).await {
-                Ok(Ok(response)) => proto::gathered_response::Item { response, refused: String::new() },
-                Ok(Err(error)) => refused(error.to_string()),
-                Err(_) => refused("no answer in time".to_owned()),
-            }
-        });
+        let answers = answers.into_iter().map(|(group, answer)| patience.wait(group, answer));
         proto::GatheredResponse { items: join_all(answers).await }
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use base::{Planted, Reached};
 use bytes::Bytes;
 use openraft::errors::Fatal;
-use openraft::raft::TransferLeaderRequest;
+use openraft::raft::{AppendEntriesResponse, TransferLeaderRequest};
 use openraft::rt::WatchReceiver;
 use prost::Message;
 use storage::Pairs;
@@ -19,7 +19,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::codec::{self, DecodeError, proto};
-use crate::gather::{self, NODE};
+use crate::gather::{self, NODE, Patience};
 use crate::install;
 use crate::machine::{Record, Store, blocking};
 use crate::sleep::{self, Sleeper};
@@ -127,14 +127,7 @@ impl Receiver {
         }
         let _awake = self.sleeper.hold();
         let response = match request {
-            Request::Append(append) => {
-                if !append.entries.is_empty() {
-                    self.may_store()?;
-                }
-                self.store.purges.hear(append.keep_from);
-                let response = self.raft.append_entries(codec::decode_append(append)?).await;
-                Response::Append(codec::encode_append_response(api(response)?))
-            }
+            Request::Append(append) => Response::Append(self.append(append).await?),
             Request::Vote(vote) => {
                 self.may_vote()?;
                 let response = self.raft.vote(codec::decode_vote_request(vote)?).await;
@@ -153,6 +146,18 @@ impl Receiver {
             Request::Sleep(_) | Request::Gathered(_) | Request::Trust(_) => return Err(ReceiveError::Misdirected),
         };
         Ok(codec::encode(&proto::Response { kind: Some(response) }))
+    }
+
+    async fn append(&self, request: proto::AppendRequest) -> Result<proto::AppendResponse, ReceiveError> {
+        if !request.entries.is_empty() {
+            self.may_store()?;
+        }
+        self.store.purges.hear(request.keep_from);
+        let response = api(self.raft.append_entries(codec::decode_append(request)?).await)?;
+        if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
+            self.sleeper.note_leader();
+        }
+        Ok(codec::encode_append_response(response))
     }
 
     fn may_store(&self) -> Result<(), ReceiveError> {
@@ -331,8 +336,7 @@ pub(crate) trait Directory: Send + Sync + 'static {
 
 pub(crate) struct Handler<D> {
     pub(crate) directory: D,
-    /// How long gathered requests may wait for each other's answers.
-    pub(crate) patience: Duration,
+    pub(crate) patience: Arc<Patience>,
 }
 
 impl<D: Directory> Handler<D> {
@@ -340,7 +344,7 @@ impl<D: Directory> Handler<D> {
     fn handle_for_all(&self, request: Bytes) -> Result<BoxFuture<'static, proto::response::Kind>, ReceiveError> {
         Ok(match proto::Request::decode(request)?.kind {
             Some(proto::request::Kind::Gathered(gathered)) => {
-                let answers = gather::serve(self, gathered, self.patience);
+                let answers = gather::serve(self, gathered, self.patience.clone());
                 Box::pin(async move { proto::response::Kind::Gathered(answers.await) })
             }
             Some(proto::request::Kind::Trust(request)) => {

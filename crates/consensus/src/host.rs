@@ -20,7 +20,7 @@ use tokio_util::task::TaskTracker;
 use crate::candidacy::Candidacy;
 use crate::clock::Clock;
 use crate::copy::Pace;
-use crate::gather::Gatherer;
+use crate::gather::{Gatherer, Patience};
 use crate::group::{Shared, Timing};
 use crate::handler::{Directory, Handler, Receiver};
 use crate::log::Log;
@@ -34,7 +34,7 @@ use crate::sleep::{self, Sleeper};
 use crate::tenure::Office;
 use crate::types::{Membership, Raft, SnapshotMeta, TypeConfig};
 use crate::window::Windows;
-use crate::{Group, RaftHandler, ReplicaId, Role, Transport, quorum};
+use crate::{Group, RaftHandler, ReplicaId, Role, Transport, pulse, quorum};
 
 /// Timing and sizes of Raft. Defaults are those of `raft.md` section 2.
 #[derive(Clone, Debug)]
@@ -239,7 +239,8 @@ impl Host {
 
     #[must_use]
     pub fn handler(&self) -> Arc<dyn RaftHandler> {
-        Arc::new(Handler { directory: self.inner.clone(), patience: self.inner.config.heartbeat_interval * 3 / 4 })
+        let patience = Patience::new(self.inner.config.heartbeat_interval * 3 / 4);
+        Arc::new(Handler { directory: self.inner.clone(), patience })
     }
 
     /// Makes everything applied so far durable in the KV, and purges the logs of what no follower lacks of it.
@@ -319,10 +320,9 @@ impl Inner {
         self.spawn(checkpoint_periodically(Arc::downgrade(self)));
         self.spawn(Arc::clone(&self.gatherer).run());
         let host = Arc::downgrade(self);
-        let receivers = move || {
-            let replicas = host.upgrade()?.all_replicas();
-            Some(replicas.into_iter().map(|replica| replica.receiver).collect())
-        };
+        let receivers =
+            move || Some(host.upgrade()?.replicas().values().map(|replica| replica.receiver.clone()).collect());
+        self.spawn(pulse::beat(receivers.clone(), self.config.heartbeat_interval));
         self.spawn(quorum::watch_over(receivers.clone()));
         if let Some(sleep_after) = self.config.sleep_after {
             let (transport, gatherer) = (Arc::clone(&self.transport), Arc::clone(&self.gatherer));
@@ -365,10 +365,6 @@ impl Inner {
         let membership = stored_membership(&raft).await?;
         let is_single = membership.voter_ids().eq([replica.to_raft()]);
         let hold_until = (!is_new && !is_single).then(|| started + self.hold_down());
-        if is_single && membership.learner_ids().next().is_none() {
-            // Nobody times out or wants a heartbeat: without ticks an idle group costs nothing.
-            raft.runtime_config().tick(false);
-        }
 
         let pipeline = Pipeline::new();
         let (role_tx, role) = watch::channel(Role::Follower { term: Term::default(), leader: None });

@@ -25,6 +25,7 @@ mod network;
 mod news;
 mod pipeline;
 mod proposal;
+mod pulse;
 mod purge;
 mod quorum;
 mod recover;

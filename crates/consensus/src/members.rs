@@ -150,12 +150,9 @@ impl Group {
 }
 
 impl crate::group::Shared {
-    /// From now on others may be of the group: this replica must prove that it leads, and
-    /// notice when others do not answer.
+    /// From now on others may be of the group: this replica must prove that it leads.
     fn grow(&self) {
-        if self.single_voter.swap(false, Ordering::SeqCst) {
-            self.raft.runtime_config().tick(true);
-        }
+        self.single_voter.store(false, Ordering::SeqCst);
     }
 }
 

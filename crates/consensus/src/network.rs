@@ -4,17 +4,18 @@
 //! and the transport keeps their order. Heartbeats and snapshots have clients of their
 //! own, so neither waits behind entries here. Heartbeats of all groups to one node travel together.
 
+mod appends;
+
 use std::future::Future;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::task::Poll;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use base::Entropy;
 use bytes::Bytes;
+use futures_util::Stream;
 use futures_util::future::Either;
-use futures_util::stream::{self, FuturesOrdered};
-use futures_util::{Stream, StreamExt};
+use openraft::RaftNetworkFactory;
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
 use openraft::network::{Backoff, RPCOption, RPCTypes, RaftNetworkV2};
@@ -22,7 +23,6 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderError,
     TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
-use openraft::{EntryPayload, RaftNetworkFactory};
 use prost::Message;
 use storage::GroupId;
 use tokio::time::Instant;
@@ -30,18 +30,12 @@ use tokio::time::Instant;
 use crate::codec::{self, DecodeError, proto};
 use crate::copy::Pace;
 use crate::gather::Gatherer;
-use crate::log::one_at_a_time;
 use crate::machine::{Store, blocking};
-use crate::news::News;
 use crate::snapshot::{SnapshotData, SnapshotView};
-use crate::types::{Entry, Snapshot, TypeConfig, Vote};
-use crate::window::{Share, Windows};
+use crate::types::{Snapshot, TypeConfig, Vote};
+use crate::window::Windows;
 use crate::{ReplicaId, Transport, TransportError};
 
-/// The most append requests to one follower without an answer.
-const APPENDS_IN_FLIGHT: usize = 8;
-/// Requests with fewer bytes of old entries wait for nothing.
-const OLD_BYTES_MIN: u64 = 32 << 10;
 /// How long storing one chunk may take the receiver.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long the receiver may take to put a complete snapshot into its place.
@@ -146,22 +140,6 @@ impl Client {
         }
     }
 
-    /// Of entries that were committed without this follower, if they are many. A few are how a learner of group 0 keeps up.
-    fn old_bytes(&self, entries: &[Entry]) -> Option<u64> {
-        let bytes = entries.iter().map(|entry| match &entry.payload {
-            EntryPayload::Normal(command) => command.bytes.len() as u64,
-            _ => 0,
-        });
-        let bytes = Some(bytes.sum()).filter(|bytes| *bytes >= OLD_BYTES_MIN)?;
-        let last = entries.last()?.log_id.index;
-        self.network.store.applied.borrow().log_id.is_some_and(|applied| last < applied.index).then_some(bytes)
-    }
-
-    /// For a replica that does not vote yet old entries are a copy of the state, too: nobody waits for them.
-    fn is_learner(&self) -> bool {
-        self.network.store.applied.borrow().membership.voter_ids().all(|voter| voter != self.target.to_raft())
-    }
-
     async fn ask_vote(&self, kind: proto::request::Kind, timeout: Duration) -> Rpc<VoteResponse<TypeConfig>> {
         match self.call(RPCTypes::Vote, kind, timeout).await? {
             proto::response::Kind::Vote(response) => codec::decode_vote_response(response).map_err(malformed),
@@ -245,73 +223,14 @@ impl RaftNetworkV2<TypeConfig> for Client {
 
     fn stream_append<'s, S>(
         &'s mut self,
-        mut input: S,
+        input: S,
         option: RPCOption,
     ) -> BoxFuture<'s, Rpc<BoxStream<'s, Rpc<StreamAppendResult<TypeConfig>>>>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     {
         let timeout = self.append_timeout.unwrap_or(option.hard_ttl());
-        let client: &'s Self = self;
-        let send = move |request: AppendEntriesRequest<TypeConfig>, share: Option<Share>| {
-            let previous = request.prev_log_id;
-            let last = request.entries.last().map(|entry| entry.log_id).or(previous);
-            let bytes = share.as_ref().filter(|_| client.is_learner()).and_then(|_| client.old_bytes(&request.entries));
-            let reached = request.entries.last().map(|entry| entry.log_id.index);
-            let (answer, pace) = (client.append(request, timeout), &client.network.pace);
-            async move {
-                let began = Instant::now();
-                let answer = answer.await?;
-                drop(share);
-                if reached.is_some_and(|index| client.network.store.purges.has_overtaken(index)) {
-                    let (group, node) = (client.network.group, client.target.node.0);
-                    tracing::warn!(group, node, "a follower is slower than the log grows, and gets a copy");
-                    return Err(NetworkError::from_string("the log is not kept any longer").into());
-                }
-                if let Some(bytes) = bytes {
-                    pace.spend(bytes, began.elapsed()).await;
-                }
-                Ok(answer.into_stream_result(previous, last))
-            }
-        };
-        let mut in_flight = FuturesOrdered::new();
-        let mut news = News::new(client.network.group);
-        let mut gate = client.network.windows.gate(client.target.node);
-        let mut input_ended = false;
-        let mut failed = false;
-        let answers = stream::poll_fn(move |cx| {
-            if failed {
-                return Poll::Ready(None);
-            }
-            while !input_ended && in_flight.len() < APPENDS_IN_FLIGHT {
-                let Poll::Ready(passed) = gate.poll(cx) else { break };
-                if let Some((request, share)) = passed {
-                    in_flight.push_back(send(request, Some(share)));
-                    continue;
-                }
-                let mut poll = || input.poll_next_unpin(cx);
-                let next = if client.is_silent.load(Ordering::Relaxed) { one_at_a_time(poll) } else { poll() };
-                let Poll::Ready(next) = next else { break };
-                input_ended = next.is_none();
-                let Some(request) = next.and_then(|request| news.sift(request)) else { continue };
-                match client.old_bytes(&request.entries) {
-                    Some(bytes) => gate.enter(request, bytes),
-                    None => in_flight.push_back(send(request, None)),
-                }
-            }
-            in_flight.extend(news.due(input_ended, cx).map(|request| send(request, None)));
-            match in_flight.poll_next_unpin(cx) {
-                Poll::Ready(None) if !input_ended => Poll::Pending,
-                Poll::Ready(Some(answer)) => {
-                    // Whatever follows a refused request does not fit the follower's log.
-                    failed = !matches!(answer, Ok(Ok(_)));
-                    client.is_silent.store(answer.is_err(), Ordering::Relaxed);
-                    Poll::Ready(Some(answer))
-                }
-                other => other,
-            }
-        });
-        let answers: BoxStream<'s, _> = Box::pin(answers);
+        let answers: BoxStream<'s, _> = Box::pin(appends::answers(self, input, timeout));
         Box::pin(std::future::ready(Ok(answers)))
     }
 

@@ -5,11 +5,11 @@
 //! entries 7 ────────────────▶ entries 8 ────────────────▶ entries 9, committed 8    in a busy group
 //! ```
 //! Later entries tell it, too: each message that is not sent saves three nodes a good part of what a proposal costs. Where
-//! nobody reads a follower's state, only some of them do, so that it applies several in one write.
+//! nobody reads a follower's state, only some of them do, so that it applies several in one write; and the last is left to the next heartbeat.
 
 use std::future::Future as _;
 use std::pin::Pin;
-use std::task::Context;
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use openraft::raft::AppendEntriesRequest;
@@ -18,78 +18,81 @@ use tokio::time::{Instant, Sleep, sleep_until};
 
 use crate::types::{METADATA, TypeConfig};
 
-/// How long later entries are waited for, and how long they may say nothing of commits. With many shards those of each are
-/// tens of milliseconds apart even under full load.
-const PATIENCE: Duration = Duration::from_millis(100);
+/// How long entries may say nothing of commits. With many shards those of each are tens of milliseconds apart even under full load.
+const SILENCE: Duration = Duration::from_millis(100);
 /// Entries that follow others within this time may well be followed by more.
-const BUSY: Duration = Duration::from_secs(1);
-/// The same two where the follower's state is read.
-const PATIENCE_IF_READ: Duration = Duration::from_millis(20);
-const BUSY_IF_READ: Duration = Duration::from_millis(100);
+const BUSY: Duration = Duration::from_millis(100);
+/// How long those are waited for.
+const PATIENCE: Duration = Duration::from_millis(20);
 
 type Request = AppendEntriesRequest<TypeConfig>;
 
 /// The news for one follower.
 pub(crate) struct News {
-    /// Its node serves from its state.
-    is_read: bool,
-    appended_at: Option<Instant>,
-    is_busy: bool,
-    /// Until then entries go without.
-    silent_until: Instant,
+    state: State,
     held: Option<Request>,
-    until: Pin<Box<Sleep>>,
+}
+
+/// Of the follower: whether its node serves from it.
+enum State {
+    Unread { silent_until: Instant },
+    Read { appended_at: Option<Instant>, is_busy: bool, held_until: Pin<Box<Sleep>> },
 }
 
 impl News {
     pub(crate) fn new(group: GroupId) -> Self {
         let now = Instant::now();
-        let until = Box::pin(sleep_until(now));
-        Self { is_read: group == METADATA, appended_at: None, is_busy: false, silent_until: now, held: None, until }
+        let state = match group {
+            METADATA => State::Read { appended_at: None, is_busy: false, held_until: Box::pin(sleep_until(now)) },
+            _ => State::Unread { silent_until: now },
+        };
+        Self { state, held: None }
     }
 
     /// The request, if it is to be sent now.
     pub(crate) fn sift(&mut self, mut request: Request) -> Option<Request> {
-        let now = Instant::now();
-        let (patience, busy) = if self.is_read { (PATIENCE_IF_READ, BUSY_IF_READ) } else { (PATIENCE, BUSY) };
-        if request.entries.is_empty() && self.is_busy {
-            if self.held.is_none() {
-                self.until.as_mut().reset(now + patience);
-            }
-            self.held = Some(request);
-            return None;
-        }
-        if let Some(last) = request.entries.last() {
-            self.is_busy = self.appended_at.is_some_and(|before| now < before + busy);
-            self.appended_at = Some(now);
-            // Raft says each thing once: only what it is going to surpass may be left out.
-            let more_will_come = request.leader_commit < Some(last.log_id);
-            if more_will_come && now < self.silent_until && !self.is_read {
-                request.leader_commit = None;
-            } else {
-                self.silent_until = now + patience;
-            }
-        }
         // This one or a later one says the same.
-        self.held = None;
-        Some(request)
+        let (now, was_holding) = (Instant::now(), self.held.take().is_some());
+        match (&mut self.state, request.entries.last()) {
+            (State::Unread { silent_until }, Some(last)) => {
+                if request.leader_commit < Some(last.log_id) && now < *silent_until {
+                    request.leader_commit = None;
+                } else {
+                    *silent_until = now + SILENCE;
+                }
+                return Some(request);
+            }
+            (State::Read { appended_at, is_busy, .. }, Some(_)) => {
+                *is_busy = appended_at.replace(now).is_some_and(|before| now < before + BUSY);
+                return Some(request);
+            }
+            (State::Read { is_busy: false, .. }, None) => return Some(request),
+            (State::Read { held_until, .. }, None) if !was_holding => held_until.as_mut().reset(now + PATIENCE),
+            (_, None) => {}
+        }
+        self.held = Some(request);
+        None
     }
 
     /// What was held back and must not wait any more.
-    pub(crate) fn due(&mut self, is_last: bool, cx: &mut Context<'_>) -> Option<Request> {
-        self.held.as_ref()?;
-        let is_due = is_last || self.until.as_mut().poll(cx).is_ready();
-        if is_due { self.held.take() } else { None }
+    pub(crate) fn poll_due(&mut self, cx: &mut Context<'_>) -> Poll<Request> {
+        let (State::Read { held_until, .. }, Some(_)) = (&mut self.state, &self.held) else { return Poll::Pending };
+        ready!(held_until.as_mut().poll(cx));
+        self.held.take().map_or(Poll::Pending, Poll::Ready)
+    }
+
+    /// What was held back, when nothing follows: a heartbeat or a probe, whose answer Raft waits for.
+    pub(crate) fn last(&mut self) -> Option<Request> {
+        self.held.take()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use std::future::poll_fn;
-    use std::task::Poll;
 
     use openraft::entry::RaftEntry as _;
-    use tokio::time::advance;
+    use tokio::time::{advance, timeout};
 
     use super::*;
     use crate::types::{Entry, Payload, Vote, log_id};
@@ -125,17 +128,19 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_busy_follower_hears_of_several_commits_at_once_and_of_the_last() {
+    async fn a_follower_of_a_shard_hears_of_several_commits_at_once_and_only_with_entries() {
         let mut news = News::new(SHARD);
-        assert_eq!(told(&mut news, PATIENCE / 4).await, [0, 1, 4, 8]);
-        advance(PATIENCE).await;
-        assert_eq!(committed(poll_fn(|cx| Poll::Ready(news.due(false, cx))).await), Some(10));
+        assert_eq!(told(&mut news, SILENCE / 4).await, [0, 4, 8]);
+        assert!(timeout(SILENCE * 100, poll_fn(|cx| news.poll_due(cx))).await.is_err());
+        assert_eq!(committed(news.last()), Some(10));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn one_that_is_read_or_has_little_to_do_hears_of_each() {
-        assert_eq!(told(&mut News::new(METADATA), PATIENCE_IF_READ / 4).await, Vec::from_iter(0..=9));
-        assert_eq!(told(&mut News::new(SHARD), BUSY).await, Vec::from_iter(0..=10));
+    async fn one_that_is_read_hears_of_each_and_soon_of_the_last() {
+        let mut news = News::new(METADATA);
+        assert_eq!(told(&mut news, PATIENCE / 4).await, Vec::from_iter(0..=9));
+        assert_eq!(committed(timeout(PATIENCE, poll_fn(|cx| news.poll_due(cx))).await.ok()), Some(10));
+        assert_eq!(told(&mut News::new(METADATA), BUSY).await, Vec::from_iter(0..=10));
     }
 
     #[tokio::test(start_paused = true)]

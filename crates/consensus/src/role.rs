@@ -17,7 +17,7 @@ use crate::types::{LogId, Raft, TypeConfig};
 use crate::{Role, replica};
 
 /// Publishes every change of the role until Raft stops, and ends the proposals of a term
-/// that is over. Whoever has a new role is awake.
+/// that is over.
 pub(crate) async fn watch_role(
     raft: Raft,
     store: Arc<Store>,
@@ -33,7 +33,7 @@ pub(crate) async fn watch_role(
         let last = applied.borrow_and_update().log_id;
         let now = role_of(&server.borrow_and_update(), last);
         if publish(store.group, &role, &pipeline, now) {
-            sleeper.wake();
+            sleeper.note_new_role();
         }
         leaders.see(store.group, now);
         let is_waiting = matches!(now, Role::Leader { ready: false, .. });

@@ -2,12 +2,14 @@
 
 mod chaos;
 mod cluster;
+mod copies;
 mod determinism;
 mod founding;
 mod harness;
 mod lease;
 mod majority;
 mod moves;
+mod pulse;
 mod purge;
 mod recover;
 mod single;

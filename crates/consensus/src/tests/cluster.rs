@@ -89,11 +89,9 @@ async fn a_commit_costs_each_follower_one_message() {
     for seq in 1..=100 {
         index = cluster.group(leader).propose(proposal(term, seq, put("key", "value"))).await.unwrap().index;
     }
-    let during = cluster.net.messages(GROUP) - before;
-    // The last one is told, though nothing follows it.
+    // A heartbeat tells of the last one.
     cluster.applied_everywhere(index).await;
-    let messages = cluster.net.messages(GROUP) - before;
-    assert!(messages <= 2 * 102 && during < messages, "{during}, then {messages} messages for 100 commits");
+    assert_eq!(cluster.net.messages(GROUP) - before, 2 * 100);
 }
 
 #[tokio::test(start_paused = true)]

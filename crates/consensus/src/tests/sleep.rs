@@ -49,9 +49,11 @@ async fn an_idle_group_sleeps_for_long_and_wakes_up_in_no_time() {
     assert!(asked <= 2 * (LONG.as_secs() + 1), "{asked} questions");
     let start = Instant::now();
     let index = group.propose(proposal(term, 2, put("key", "2"))).await.unwrap().index;
-    cluster.applied_everywhere(index).await;
+    group.applied(index).await;
     // The timer of tokio is as fine as a millisecond.
     assert!(start.elapsed() < Duration::from_millis(10), "took {:?}", start.elapsed());
+    cluster.applied_everywhere(index).await;
+    assert!(start.elapsed() < config().heartbeat_interval * 2, "followers took {:?}", start.elapsed());
     all_asleep(&cluster).await;
     let start = Instant::now();
     group.read_barrier(term).await.unwrap();
