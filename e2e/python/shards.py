@@ -2,20 +2,23 @@
 
     python3 e2e/python/shards.py BINARY PAIRS [BEFORE [ROW ...]]
 
-With BEFORE, both builds have 64 shards. All in short turns, on new nodes.
+With BEFORE, both builds have 64 shards. All on new nodes; in short turns, unless a rate or the latency counts.
 """
 
 import sys
 import time
+from functools import partial
 
 from copies import new_copy
-from loads import SETTLING_SECONDS, WINDOW, in_short_turns, new_node
+from loads import SETTLING_SECONDS, WINDOW, bench, in_short_turns, new_node
 from servers import Cluster
-from turns import OF_SHORT_TURNS, chosen, tell
+from turns import FIGURES, OF_SHORT_TURNS, chosen, take_turns, tell
 
 MANY = ("--shards", "64")
 # Nodes, and workflows in flight.
 ROWS = {"400 in flight": (1, 400), "50 in flight": (1, 50), "3 nodes, 400 in flight": (3, 400), "3 nodes, 10 in flight": (3, 10)}
+# One cluster gets these one after the other.
+LIGHT = {"3 nodes, 20 a second": ["--rate", "20"], "3 nodes, 100 a second": ["--rate", "100"], "3 nodes, one at a time": ["-c", "1"]}
 TOLD = OF_SHORT_TURNS | {"MB": lambda report: report["server_resident_bytes"] / 1e6}
 
 
@@ -28,13 +31,25 @@ def run(binary: str, before: str | None, nodes: int, in_flight: int) -> tuple[di
         return in_short_turns(binary, (one, other), ["-c", str(in_flight), "--verify-max", "100", *WINDOW])
 
 
+def run_light(binary: str, rows: list[str], server: str, options: tuple[str, ...]) -> dict[str, dict]:
+    with Cluster(new_copy(server), options=options) as cluster:
+        time.sleep(SETTLING_SECONDS)
+        return {row: bench(binary, cluster, [*LIGHT[row], "--verify-max", "100", *WINDOW]) for row in rows}
+
+
 def main() -> None:
     if len(sys.argv) < 3 or not sys.argv[2].isdigit():
         sys.exit(__doc__)
     binary, pairs, *rest = sys.argv[1:]
     before = rest[0] if rest else None
-    for row in chosen(list(ROWS), rest[1:]):
-        tell([run(binary, before, *ROWS[row]) for _ in range(int(pairs))], row, "before" if before else "few shards", TOLD)
+    name, wanted = "before" if before else "few shards", chosen([*ROWS, *LIGHT], rest[1:])
+    for row in (row for row in wanted if row in ROWS):
+        tell([run(binary, before, *ROWS[row]) for _ in range(int(pairs))], row, name, TOLD)
+    if rows := [row for row in wanted if row in LIGHT]:
+        light = partial(run_light, binary, rows)
+        runs = take_turns(int(pairs), partial(light, binary, MANY), partial(light, before or binary, MANY if before else ()))
+        for row in rows:
+            tell([(ours[row], theirs[row]) for ours, theirs in runs], row, name, FIGURES)
 
 
 main()
