@@ -258,7 +258,10 @@ pub async fn start(options: Options, seams: Seams) -> anyhow::Result<Running> {
     let wal = storage::open_pair(seams.disk, seams.wal, &*seams.kv, StoreId(seams.entropy.bytes()))
         .context("cannot open the data")?;
     match seams.writer {
-        Writer::Thread => drop(wal.spawn_writer_thread().context("cannot start the log's writer")?),
+        Writer::Thread => {
+            drop(wal.spawn_writer_thread().context("cannot start the log's writer")?);
+            crate::runtime::help(&wal);
+        }
         Writer::Task => {
             let wal = wal.clone();
             tasks.spawn(async move { wal.run_writer().await });

@@ -7,6 +7,7 @@ use std::io;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use storage::Wal;
 use tokio::runtime::{Builder, Runtime};
 
 use self::load::Limits;
@@ -27,6 +28,13 @@ pub(crate) fn of_tool() -> io::Result<Runtime> {
 /// All threads but one rest while that one is enough.
 pub(crate) fn of_node() -> io::Result<Runtime> {
     OF_NODE.get_or_init(|| Workers::new(Limits::USUAL)).build(builder())
+}
+
+/// If this process is a node, its threads write the log themselves while they have time for that.
+pub(crate) fn help(log: &Wal) {
+    if let Some(workers) = OF_NODE.get() {
+        workers.help(log);
+    }
 }
 
 /// How long the threads of the node have worked, all together. Tokio would take their rest for work.

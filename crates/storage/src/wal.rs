@@ -18,6 +18,7 @@ mod cleaning;
 #[cfg(test)]
 mod formats;
 mod group;
+mod help;
 mod manifest;
 mod queue;
 mod record;
@@ -41,12 +42,14 @@ use tokio::sync::watch;
 use crate::disk::Disk;
 use crate::pair::{FoundLog, StoreId};
 use group::{GroupCell, GroupState, Submitter};
+use help::Desk;
 use manifest::{Content, Manifest};
 use queue::{Queue, Refused};
 use spares::Spares;
 use stats::Counters;
 use writer::{Next, Writer};
 
+pub use help::{HelpConfig, Helper};
 pub use segment::VERSION as LOG_VERSION;
 pub use stats::{SYNC_BUCKETS, WalStats};
 
@@ -74,7 +77,7 @@ pub enum MetaKey {
     Purged = 2,
 }
 
-/// Called once, from the writer, when the append is durable or can never be; at once by the
+/// Called once, from the writer or a [`Helper`], when the append is durable or can never be; at once by the
 /// caller's own thread when it is refused. Must not block: everybody's commits wait for it.
 pub type Completion = Box<dyn FnOnce(Result<(), WalError>) + Send>;
 
@@ -143,6 +146,7 @@ impl WalError {
 pub struct Wal {
     shared: Arc<Shared>,
     writer: Arc<Mutex<Option<Writer>>>,
+    desk: Arc<Desk>,
 }
 
 struct Shared {
@@ -205,7 +209,7 @@ impl Wal {
             failure: watch::Sender::new(None),
         });
         let writer = Writer::open(shared.clone(), log, manifest)?;
-        Ok(Self { shared, writer: Arc::new(Mutex::new(Some(writer))) })
+        Ok(Self { desk: Desk::new(Arc::clone(&shared)), shared, writer: Arc::new(Mutex::new(Some(writer))) })
     }
 
     /// Whose log it is.
@@ -284,14 +288,13 @@ impl Wal {
         }
     }
 
-    /// The writer as a thread of its own, for real disks: the one place where the server
-    /// waits for a device. It ends after [`Wal::shutdown`] or a failure.
+    /// The writer as a thread of its own, for real disks. It ends after [`Wal::shutdown`] or a failure.
     ///
     /// # Panics
     /// When the writer runs already, or did.
     pub fn spawn_writer_thread(&self) -> io::Result<JoinHandle<()>> {
         let mut writer = self.take_writer();
-        let shared = self.shared.clone();
+        let (shared, desk) = (self.shared.clone(), Arc::clone(&self.desk));
         let preparer = spares::spawn_preparer(&shared)?;
         thread::Builder::new().name("wal-writer".to_owned()).spawn(move || {
             let _guard = StopOnPanic(&shared);
@@ -302,10 +305,17 @@ impl Wal {
                         let result = writer.write().and_then(|()| writer.sync());
                         writer.finish(result, batch)
                     }
-                    Ok(Next::Idle) => {
-                        shared.queue.wait_as_thread();
-                        ControlFlow::Continue(())
-                    }
+                    Ok(Next::Idle) => match shared.queue.take_help() {
+                        Some(look) => {
+                            let Some(returned) = desk.doze(writer, look) else { break };
+                            writer = returned;
+                            writer.tidy()
+                        }
+                        None => {
+                            shared.queue.wait_as_thread();
+                            ControlFlow::Continue(())
+                        }
+                    },
                     Ok(Next::End) => writer.end(),
                     Err(error) => writer.stop(error),
                 };
@@ -318,6 +328,12 @@ impl Wal {
                 tracing::error!("the WAL's preparer panicked");
             }
         })
+    }
+
+    /// Has no effect on a writer that runs as a task.
+    #[must_use]
+    pub fn helper(&self, config: HelpConfig) -> Helper {
+        Helper { desk: Arc::downgrade(&self.desk), config }
     }
 
     /// Packs entries from the next segment on, and for ever: programs that know only version 1 of

@@ -13,6 +13,8 @@ pub(super) struct Limits {
     pub(super) busy_percent_max: u32,
     /// How often in a window a thread must have run out of work. With fewer wake-ups to spare, a resting thread's looks cost more.
     pub(super) parks_min: u64,
+    /// A disk that usually takes longer for a sync is left to the log's own thread.
+    pub(super) sync_max: Duration,
 }
 
 impl Limits {
@@ -21,6 +23,7 @@ impl Limits {
         window: Duration::from_millis(100),
         busy_percent_max: 80,
         parks_min: 100,
+        sync_max: Duration::from_micros(400),
     };
 }
 
@@ -32,13 +35,14 @@ struct Count {
     parks: u64,
 }
 
-/// See the module. A worker is parked, resting, or else at work.
+/// See the module. A worker is parked, resting, helping the log, or else at work.
 pub(super) struct Load {
     limits: Limits,
     /// Zero until that is known.
     workers: u32,
     parked: u32,
     resting: u32,
+    helping: u32,
     /// Rests that were asked for and have not begun.
     offered: u32,
     now: Count,
@@ -49,7 +53,17 @@ pub(super) struct Load {
 impl Load {
     pub(super) fn new(limits: Limits) -> Self {
         let (now, window_begin) = Default::default();
-        Self { limits, workers: 0, parked: 0, resting: 0, offered: 0, now, window_begin, is_moderate: false }
+        Self {
+            limits,
+            workers: 0,
+            parked: 0,
+            resting: 0,
+            helping: 0,
+            offered: 0,
+            now,
+            window_begin,
+            is_moderate: false,
+        }
     }
 
     pub(super) fn set_workers(&mut self, workers: u32) {
@@ -58,7 +72,7 @@ impl Load {
 
     /// Before anything else is told or asked.
     pub(super) fn pass_to(&mut self, at: Duration) {
-        self.now.busy += at.saturating_sub(self.now.at) * self.workers.saturating_sub(self.parked + self.resting);
+        self.now.busy += at.saturating_sub(self.now.at) * self.at_work();
         self.now.at = self.now.at.max(at);
         let Self { now, window_begin: begin, limits, .. } = *self;
         let length = now.at - begin.at;
@@ -69,6 +83,10 @@ impl Load {
             self.is_moderate = is_lively && (now.busy - begin.busy) * 100 <= length * limits.busy_percent_max;
             self.window_begin = now;
         }
+    }
+
+    fn at_work(&self) -> u32 {
+        self.workers.saturating_sub(self.parked + self.resting + self.helping)
     }
 
     pub(super) fn busy(&self) -> Duration {
@@ -95,11 +113,22 @@ impl Load {
         self.offered += 1;
     }
 
+    /// A worker is about to park. True: it helps the log first. That takes one who rests, and will take over should the disk hang.
+    pub(super) fn begin_help(&mut self) -> bool {
+        let helps = self.is_moderate && self.resting > 0 && self.helping == 0;
+        self.helping += u32::from(helps);
+        helps
+    }
+
+    pub(super) fn end_help(&mut self) {
+        self.helping -= 1;
+    }
+
     /// A worker has run out of work. True: a rest is to be offered, to whichever worker finds it.
     pub(super) fn park(&mut self) -> bool {
         self.parked += 1;
         self.now.parks += 1;
-        // Beside one that is still at work there may soon be more to do.
+        // Beside one that is still at work there may soon be more to do, and one that helps may not come back soon.
         let is_lull = self.parked + self.resting == self.workers;
         let offers = self.is_moderate && is_lull && self.resting + self.offered + 1 < self.workers;
         self.offered += u32::from(offers);
@@ -186,5 +215,25 @@ mod tests {
         load.answer_offer(true);
         assert_eq!(work(&mut load, (25, 75)), 0);
         assert_eq!(load.busy(), Duration::from_millis(750));
+    }
+
+    #[test]
+    fn one_worker_helps_at_a_time_while_another_rests_and_that_is_no_work() {
+        let mut load = load(3);
+        assert_eq!(work(&mut load, (25, 75)), 2);
+        load.unpark();
+        assert!(!load.begin_help(), "who would take over?");
+        load.answer_offer(true);
+        load.answer_offer(false);
+        load.unpark();
+        load.unpark();
+        assert_eq!([load.begin_help(), load.begin_help()], [true, false]);
+        assert!(!load.park(), "the last that can work must not rest");
+        let before = load.busy();
+        load.pass_to(load.now.at + Duration::from_millis(1));
+        assert_eq!(load.busy(), before);
+        load.end_help();
+        load.pass_to(load.now.at + Duration::from_secs(60));
+        assert!(!load.begin_help(), "the load is another");
     }
 }

@@ -6,12 +6,14 @@
 //! ```text
 //! a lull under moderate load ─▶ rests, and looks ─▶ nobody has run out of work since, or the load is another ─▶ at work
 //! ```
+//! Meanwhile the one that is left helps the log whenever it runs out of work: see `docs/rfd/0025-help.md`.
 
 use std::cell::Cell;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 use std::{io, thread};
 
+use storage::{HelpConfig, Helper, Wal};
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::Instant;
 
@@ -26,16 +28,17 @@ thread_local! {
 /// Those of one runtime.
 pub(super) struct Workers {
     origin: Instant,
-    look: Duration,
+    limits: Limits,
     load: Mutex<Load>,
     /// Held by the one that looks for all who rest.
     looking: Mutex<()>,
+    log: OnceLock<Helper>,
 }
 
 impl Workers {
     pub(super) fn new(limits: Limits) -> Arc<Self> {
         let load = Mutex::new(Load::new(limits));
-        Arc::new(Self { origin: Instant::now(), look: limits.look, load, looking: Mutex::new(()) })
+        Arc::new(Self { origin: Instant::now(), limits, load, looking: Mutex::new(()), log: OnceLock::new() })
     }
 
     pub(super) fn build(self: &Arc<Self>, mut builder: Builder) -> io::Result<Runtime> {
@@ -49,6 +52,12 @@ impl Workers {
         Ok(runtime)
     }
 
+    /// Only the first log gets help.
+    pub(super) fn help(&self, log: &Wal) {
+        let Limits { look, sync_max, .. } = self.limits;
+        self.log.get_or_init(|| log.helper(HelpConfig { sync_max, look }));
+    }
+
     pub(super) fn busy(&self) -> Duration {
         self.load().busy()
     }
@@ -60,7 +69,7 @@ impl Workers {
     }
 
     fn park(self: &Arc<Self>) {
-        let offers = self.load().park();
+        let offers = self.help_log().park();
         // Not here and now: tokio takes this worker for one that is looking for tasks, and would wake no other for them.
         if offers && cfg!(tokio_unstable) {
             let workers = Arc::clone(self);
@@ -70,6 +79,22 @@ impl Workers {
                 }
             });
         }
+    }
+
+    /// Here, and not in a task: no other is ready or has yielded, so that none waits for this thread. Tokio looks for
+    /// those that the log has woken before it parks.
+    fn help_log(&self) -> MutexGuard<'_, Load> {
+        let mut load = self.load();
+        let Some(log) = self.log.get() else { return load };
+        if !load.begin_help() {
+            log.decline();
+            return load;
+        }
+        drop(load);
+        log.help();
+        let mut load = self.load();
+        load.end_help();
+        load
     }
 
     fn unpark(&self) {
@@ -91,7 +116,7 @@ impl Workers {
         while load.is_moderate() {
             let parks = load.parks();
             drop(load);
-            thread::sleep(self.look);
+            thread::sleep(self.limits.look);
             load = self.load();
             // The others are stuck; or they are parked, and may have missed a task that came just as they were about to.
             if load.parks() == parks {

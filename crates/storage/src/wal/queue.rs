@@ -4,6 +4,7 @@
 use std::collections::VecDeque;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, ThreadId};
+use std::time::Duration;
 
 use tokio::sync::Notify;
 
@@ -16,6 +17,8 @@ use super::{Completion, WalError};
 const QUEUE_BYTES_MAX: usize = 256 << 20;
 /// Bookkeeping of a submission, counted with its bytes.
 const SUBMISSION_BYTES: usize = 128;
+/// More is not left to a helper: to pack and to write it takes longer than to wake the writer.
+const SMALL_BYTES_MAX: usize = 32 << 10;
 
 pub(super) struct Submission {
     pub(super) sequence: u64,
@@ -49,6 +52,8 @@ struct Inner {
     sequence: u64,
     state: State,
     sleeper: Sleeper,
+    /// Help was offered since the writer asked last: for how long it may doze.
+    help: Option<Duration>,
     /// Set when a thread writes. Only then may submitters wait for space: where the writer
     /// is a task of the same runtime, waiting would keep it from running.
     writer_thread: Option<ThreadId>,
@@ -67,6 +72,8 @@ enum Sleeper {
     #[default]
     None,
     Thread,
+    /// The thread, which will look by itself.
+    Dozing,
     Task,
 }
 
@@ -113,7 +120,7 @@ impl Queue {
             last.done = Some(done);
         }
         let sequence = inner.sequence;
-        let sleeper = std::mem::take(&mut inner.sleeper);
+        let sleeper = inner.take_sleeper();
         drop(inner);
         self.wake(sleeper);
         Ok(sequence)
@@ -121,7 +128,7 @@ impl Queue {
 
     /// A writer that sleeps is woken after `submit`, and not by the first of its submissions.
     pub(super) fn together(&self, submit: impl FnOnce()) {
-        let sleeper = std::mem::take(&mut self.lock().sleeper);
+        let sleeper = self.lock().take_sleeper();
         submit();
         self.wake(sleeper);
     }
@@ -129,7 +136,7 @@ impl Queue {
     fn wake(&self, sleeper: Sleeper) {
         match sleeper {
             Sleeper::None => {}
-            Sleeper::Thread => self.thread_wake.notify_one(),
+            Sleeper::Thread | Sleeper::Dozing => self.thread_wake.notify_one(),
             Sleeper::Task => self.task_wake.notify_one(),
         }
     }
@@ -143,6 +150,39 @@ impl Queue {
         match inner.state {
             State::Running => Taken::Nothing,
             State::Draining | State::Stopped(_) => Taken::End,
+        }
+    }
+
+    /// For a helper: the same, if that is little and takes at most `bytes_max` in the log. It is the writer's thread then.
+    pub(super) fn take_small(&self, bytes_max: usize) -> Option<VecDeque<Submission>> {
+        let mut inner = self.lock();
+        if inner.bytes > bytes_max.min(SMALL_BYTES_MAX) || inner.submissions.is_empty() {
+            return None;
+        }
+        inner.writer_thread = Some(thread::current().id());
+        Some(std::mem::take(&mut inner.submissions))
+    }
+
+    /// Says whether something waits for which the writer was not woken.
+    pub(super) fn offer_help(&self, look: Duration) -> bool {
+        let mut inner = self.lock();
+        inner.help = Some(look);
+        inner.sleeper == Sleeper::Dozing && !inner.submissions.is_empty()
+    }
+
+    /// For the writer: how long it may doze, if at all.
+    pub(super) fn take_help(&self) -> Option<Duration> {
+        self.lock().help.take()
+    }
+
+    /// No help comes.
+    pub(super) fn rouse(&self) {
+        let mut inner = self.lock();
+        inner.help = None;
+        if inner.sleeper == Sleeper::Dozing {
+            inner.sleeper = Sleeper::None;
+            drop(inner);
+            self.thread_wake.notify_one();
         }
     }
 
@@ -165,6 +205,15 @@ impl Queue {
             inner = self.thread_wake.wait(inner).unwrap_or_else(PoisonError::into_inner);
         }
         inner.sleeper = Sleeper::None;
+    }
+
+    pub(super) fn doze(&self, look: Duration) {
+        let mut inner = self.lock();
+        if inner.is_idle() {
+            inner.sleeper = Sleeper::Dozing;
+            (inner, _) = self.thread_wake.wait_timeout(inner, look).unwrap_or_else(PoisonError::into_inner);
+            inner.sleeper = Sleeper::None;
+        }
     }
 
     pub(super) async fn wait_as_task(&self) {
@@ -223,6 +272,14 @@ impl Inner {
         let submission = Submission { sequence: self.sequence, group: group.clone(), command, done: None };
         self.bytes += submission.bytes();
         self.submissions.push_back(submission);
+    }
+
+    /// Who is to be woken for what waits.
+    fn take_sleeper(&mut self) -> Sleeper {
+        if self.sleeper == Sleeper::Dozing && self.bytes <= SMALL_BYTES_MAX {
+            return Sleeper::None;
+        }
+        std::mem::take(&mut self.sleeper)
     }
 
     fn is_idle(&self) -> bool {

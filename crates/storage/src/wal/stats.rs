@@ -5,6 +5,7 @@ use std::time::Duration;
 
 /// Power-of-two buckets of microseconds: the last one takes everything from half a minute.
 pub const SYNC_BUCKETS: usize = 26;
+const USUAL_STEP_PARTS: u32 = 8;
 
 /// Totals since the log was opened.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -40,6 +41,8 @@ pub(super) struct Counters {
     segments: AtomicU64,
     sync_micros: AtomicU64,
     sync_buckets: [AtomicU64; SYNC_BUCKETS],
+    /// Zero before the first sync.
+    usual_sync_nanos: AtomicU64,
 }
 
 impl Counters {
@@ -52,6 +55,16 @@ impl Counters {
         self.unpacked_bytes.fetch_add(unpacked_bytes as u64, Ordering::Relaxed);
         self.sync_micros.fetch_add(micros, Ordering::Relaxed);
         self.sync_buckets[bucket].fetch_add(1, Ordering::Relaxed);
+        let usual = match self.usual_sync() {
+            Duration::ZERO => duration,
+            usual => duration.clamp(usual - usual / USUAL_STEP_PARTS, usual + usual / USUAL_STEP_PARTS),
+        };
+        self.usual_sync_nanos.store(usual.as_nanos() as u64, Ordering::Relaxed);
+    }
+
+    /// About the median of late: each sync moves it by a small step at most, however long it took.
+    pub(super) fn usual_sync(&self) -> Duration {
+        Duration::from_nanos(self.usual_sync_nanos.load(Ordering::Relaxed))
     }
 
     pub(super) fn add_moved(&self, bytes: usize) {
@@ -81,5 +94,25 @@ impl Counters {
             sync_duration: Duration::from_micros(load(&self.sync_micros)),
             sync_buckets: std::array::from_fn(|bucket| load(&self.sync_buckets[bucket])),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_usual_sync_follows_a_disk_and_not_its_stalls() {
+        let counters = Counters::default();
+        let after = |micros: &[u64], times| {
+            for micros in micros.repeat(times) {
+                counters.add_sync(1, 1, 1, Duration::from_micros(micros));
+            }
+            counters.usual_sync().as_micros()
+        };
+        assert_eq!(after(&[100], 1), 100);
+        assert_eq!(after(&[100, 100, 9_000_000], 50), 112);
+        assert_eq!(after(&[2000], 25), 2000);
+        assert_eq!(after(&[100], 25), 100);
     }
 }

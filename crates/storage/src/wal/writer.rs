@@ -139,6 +139,23 @@ impl Writer {
         if self.end + first > self.head.len {
             self.roll(first)?;
         }
+        Ok(Next::Batch(self.encode()))
+    }
+
+    /// For a helper: all that waits, if that is done soon. Says whether it was so. Tidying up is left to the writer's thread.
+    pub(super) fn write_small(&mut self) -> ControlFlow<(), bool> {
+        let room = usize::try_from(self.head.len.saturating_sub(self.end)).unwrap_or(usize::MAX);
+        let Some(submissions) = self.shared.queue.take_small(room.min(self.config.batch_bytes_max)) else {
+            return ControlFlow::Continue(false);
+        };
+        self.backlog = submissions;
+        let batch = self.encode();
+        debug_assert!(self.backlog.is_empty(), "there is room for all");
+        self.conclude(self.write().and_then(|()| self.sync()), batch).map_continue(|()| true)
+    }
+
+    /// As much of the backlog as fits.
+    fn encode(&mut self) -> WriteBatch {
         let mut batch =
             WriteBatch { submissions: Vec::new(), places: Vec::new(), unpacked_bytes: 0, started: Instant::now() };
         let frame = self.frame();
@@ -157,7 +174,7 @@ impl Writer {
             batch.unpacked_bytes += len;
             batch.submissions.push(submission);
         }
-        Ok(Next::Batch(batch))
+        batch
     }
 
     pub(super) fn write(&self) -> Result<(), WalError> {
@@ -208,17 +225,17 @@ impl Writer {
 
     /// After the write and the sync.
     pub(super) fn finish(&mut self, result: Result<(), WalError>, batch: WriteBatch) -> ControlFlow<()> {
-        match result {
-            Ok(()) => self.settle(batch),
-            Err(error) => {
-                self.fail(error, Some(batch));
-                return ControlFlow::Break(());
-            }
+        self.conclude(result, batch)?;
+        self.tidy()
+    }
+
+    fn conclude(&mut self, result: Result<(), WalError>, batch: WriteBatch) -> ControlFlow<()> {
+        if let Err(error) = result {
+            self.fail(error, Some(batch));
+            return ControlFlow::Break(());
         }
-        match self.tidy() {
-            Ok(()) => ControlFlow::Continue(()),
-            Err(error) => self.stop(error),
-        }
+        self.settle(batch);
+        ControlFlow::Continue(())
     }
 
     pub(super) fn stop(&mut self, error: WalError) -> ControlFlow<()> {
@@ -227,10 +244,12 @@ impl Writer {
     }
 
     /// What is due between two batches.
-    fn tidy(&mut self) -> Result<(), WalError> {
+    pub(super) fn tidy(&mut self) -> ControlFlow<()> {
         self.evict();
-        self.collect()?;
-        self.clean()
+        match self.collect().and_then(|()| self.clean()) {
+            Ok(()) => ControlFlow::Continue(()),
+            Err(error) => self.stop(error),
+        }
     }
 
     /// The log can not go on: every completion learns why. What becomes of the batch is

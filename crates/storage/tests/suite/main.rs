@@ -15,6 +15,7 @@ mod random;
 mod sigkill;
 mod wal_basics;
 mod wal_corruption;
+mod wal_help;
 mod wal_model;
 mod wal_power_cut;
 mod wal_segments;
