@@ -27,6 +27,12 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .extern_path(".google.protobuf", "::prost_types")
         // An event takes 2 KB however little it says, and a run is made and copied without one.
         .boxed(".perpetuo.execution.v1.Run.start_event")
+        // Hardly ever there, in what is copied with each step.
+        .boxed(".perpetuo.execution.v1.Core.pause")
+        .boxed(".perpetuo.execution.v1.Core.versioning_override")
+        .boxed(".perpetuo.execution.v1.Activity.pause")
+        .boxed(".perpetuo.execution.v1.Activity.last_failure")
+        .boxed(".perpetuo.execution.v1.Activity.options")
         .compile_fds(compiler.file_descriptor_set())?;
     Ok(())
 }

@@ -12,7 +12,7 @@ pub trait Entropy: Send + Sync + 'static {
 
     /// A random UUID (version 4), hyphenated.
     fn uuid(&self) -> String {
-        uuid::Builder::from_random_bytes(self.bytes()).into_uuid().to_string()
+        hyphenated(uuid::Builder::from_random_bytes(self.bytes()))
     }
 
     /// A UUID that sorts by time (version 7), hyphenated; the form of run ids.
@@ -20,7 +20,7 @@ pub trait Entropy: Send + Sync + 'static {
         let random = self.bytes();
         let mut tail = [0; 10];
         tail.copy_from_slice(&random[..10]);
-        uuid::Builder::from_unix_timestamp_millis(now.as_nanos() / 1_000_000, &tail).into_uuid().to_string()
+        hyphenated(uuid::Builder::from_unix_timestamp_millis(now.as_nanos() / 1_000_000, &tail))
     }
 
     fn bytes(&self) -> [u8; 16] {
@@ -29,6 +29,10 @@ pub trait Entropy: Send + Sync + 'static {
         bytes[8..].copy_from_slice(&self.next_u64().to_be_bytes());
         bytes
     }
+}
+
+fn hyphenated(uuid: uuid::Builder) -> String {
+    uuid.into_uuid().hyphenated().encode_lower(&mut uuid::Uuid::encode_buffer()).to_owned()
 }
 
 /// The operating system's generator, buffered per thread.

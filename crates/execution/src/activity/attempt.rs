@@ -25,7 +25,7 @@ pub(crate) fn retry(row: &mut stored::Activity, failed_time: u64, scheduled_time
     row.scheduled_time = scheduled_time;
     row.last_attempt_complete_time = failed_time;
     row.last_worker_identity = std::mem::take(&mut row.started_identity);
-    row.last_failure = failure.cloned();
+    row.last_failure = failure.cloned().map(Box::new);
     forget_reset(row);
 }
 

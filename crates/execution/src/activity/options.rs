@@ -113,5 +113,6 @@ pub(crate) fn stored_options(mut options: ActivityOptions) -> ActivityOptions {
 pub(crate) fn restore_all_but_priority(row: &mut stored::Activity, activity: &Activity) {
     let priority = activity.priority().cloned();
     let original = activity.original_options();
-    row.options = (priority != original.priority).then(|| stored_options(ActivityOptions { priority, ..original }));
+    row.options =
+        (priority != original.priority).then(|| Box::new(stored_options(ActivityOptions { priority, ..original })));
 }

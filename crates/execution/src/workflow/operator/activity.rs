@@ -56,7 +56,7 @@ pub(crate) fn pause(step: &mut Step<'_>, request: PauseActivityRequest) -> Resul
         if attempt::is_scheduled(&row) {
             row.stamp += 1;
         }
-        row.pause = Some(pause.clone());
+        row.pause = Some(Box::new(pause.clone()));
         set(step, id, row);
     }
     predefined::pauses_changed(step);
@@ -160,7 +160,7 @@ pub(crate) fn update_options(step: &mut Step<'_>, request: UpdateActivityOptions
         let before = activity(step, id).clone();
         answer = if request.restore_original { before.original_options() } else { changed(step, &before, &request)? };
         let mut row = (*before.row).clone();
-        row.options = (!request.restore_original).then(|| options::stored_options(answer.clone()));
+        row.options = (!request.restore_original).then(|| Box::new(options::stored_options(answer.clone())));
         row.stamp += 1;
         if attempt::is_scheduled(&row) {
             let activity = Activity { row: row.clone().into(), ..before };

@@ -56,7 +56,10 @@ pub(crate) fn put(state: &mut State, scheduled_event_id: i64, activity: Activity
     for (time, due) in activity.deadlines() {
         state.deadlines.insert_mut((time, Due::Activity(scheduled_event_id, due)));
     }
-    state.activity_ids.insert_mut(activity.input.activity_id.as_str().into(), scheduled_event_id);
+    let id = activity.input.activity_id.as_str();
+    if state.activity_ids.get(id) != Some(&scheduled_event_id) {
+        state.activity_ids.insert_mut(id.into(), scheduled_event_id);
+    }
     if activity.is_offered() {
         state.activities_offered.insert_mut(scheduled_event_id);
     } else {

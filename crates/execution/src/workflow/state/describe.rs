@@ -200,14 +200,14 @@ fn pending_activity(activity: &Activity) -> PendingActivityInfo {
         maximum_attempts,
         scheduled_time: at(row.scheduled_time),
         expiration_time: expiration.map(Timestamp::to_proto),
-        last_failure: row.last_failure.clone(),
+        last_failure: row.last_failure.as_deref().cloned(),
         last_worker_identity: last_worker.clone(),
         current_retry_interval: (waits && row.last_attempt_complete_time != 0).then(|| duration::proto(interval)),
         last_attempt_complete_time: at(row.last_attempt_complete_time),
         next_attempt_schedule_time: waits.then(|| at(row.scheduled_time)).flatten(),
         priority: activity.priority().cloned(),
         paused: row.pause.is_some(),
-        pause_info: row.pause.as_ref().map(pause_info),
+        pause_info: row.pause.as_deref().map(pause_info),
         activity_options: Some(ActivityOptions {
             task_queue: Some(TaskQueue {
                 name: queue.to_owned(),

@@ -14,7 +14,7 @@ pub(crate) fn apply(state: &mut State, updated: &WorkflowExecutionOptionsUpdated
     let taken_away = updated.unset_versioning_override && state.versioning_override().is_some();
     if taken_away || updated.versioning_override.is_some() {
         state.core.versioning_override_changed = true;
-        state.core.versioning_override.clone_from(&updated.versioning_override);
+        state.core.versioning_override = updated.versioning_override.clone().map(Box::new);
     }
     if updated.priority.is_none() || updated.priority.as_ref() == state.priority() {
         return;
@@ -51,7 +51,7 @@ impl State {
     /// As the run was started or as it was changed to.
     pub(crate) fn versioning_override(&self) -> Option<&VersioningOverride> {
         if self.core.versioning_override_changed {
-            self.core.versioning_override.as_ref()
+            self.core.versioning_override.as_deref()
         } else {
             self.start().versioning_override.as_ref()
         }

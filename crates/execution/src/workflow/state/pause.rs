@@ -5,7 +5,7 @@ use crate::workflow::state::{State, activities};
 
 /// Folds in a pause or its end. References to tasks that were offered become stale.
 pub(crate) fn set(state: &mut State, pause: Option<&stored::Pause>) {
-    state.core.pause = pause.cloned();
+    state.core.pause = pause.cloned().map(Box::new);
     activities::offer_again(state);
     if pause.is_some() {
         return;

@@ -49,7 +49,7 @@ pub(crate) fn write_end(
             identity: row.started_identity.clone(),
             request_id: row.request_id.clone(),
             attempt: row.attempt,
-            last_failure: row.last_failure.clone(),
+            last_failure: row.last_failure.as_deref().cloned(),
             worker_version,
             ..ActivityTaskStartedEventAttributes::default()
         };
@@ -103,7 +103,7 @@ fn end_paused_attempt(step: &mut Step<'_>, scheduled_event_id: i64, failure: &Fa
     attempt::end_start(&mut row);
     row.last_attempt_complete_time = step.now.as_nanos();
     let limit = step.limits.activity_failure_bytes_max;
-    row.last_failure = Some(failure::kept_between_attempts(failure.clone(), limit));
+    row.last_failure = Some(Box::new(failure::kept_between_attempts(failure.clone(), limit)));
     row.attempt += 1;
     row.stamp += 1;
     step.note(Note::ActivitySet { scheduled_event_id, row: Box::new(row) });

@@ -27,7 +27,10 @@ pub(crate) fn due(step: &mut Step<'_>, scheduled_event_id: i64, due: ActivityDue
     let attempt = failure::activity_attempt_timeout(kind);
     let Some(state) = retry_or_stop(step, scheduled_event_id, &attempt) else { return };
     let row = &step.state.activities.get(&scheduled_event_id).expect("a due activity is pending").row;
-    let last = LastAttempt { failure: row.last_failure.clone(), heartbeat_details: row.last_heartbeat_details.clone() };
+    let last = LastAttempt {
+        failure: row.last_failure.as_deref().cloned(),
+        heartbeat_details: row.last_heartbeat_details.clone(),
+    };
     let no_time_left = if state == RetryState::Timeout { NoTimeLeft::Yes } else { NoTimeLeft::No };
     let failure = failure::activity_closed_by_timeout(kind, no_time_left, last);
     write_end(step, scheduled_event_id, None, |started_event_id| {
