@@ -116,11 +116,11 @@ impl Call {
         workflow_id: &str,
         request: history_request::Request,
     ) -> Result<Bytes, Error> {
-        let parting = self.state.parting.token();
+        let parting = self.state.parting.asked();
         tokio::select! {
             biased;
             answer = self.history(namespace, workflow_id, request.clone()) => answer,
-            () = parting.cancelled() => self.history_with(namespace, workflow_id, request, Patience::None).await,
+            () = parting => self.history_with(namespace, workflow_id, request, Patience::None).await,
         }
     }
 

@@ -80,7 +80,7 @@ pub(crate) async fn serve(io: Box<dyn Io>, service: Service, tasks: Tasks, shutd
 }
 
 async fn run(io: Box<dyn Io>, service: Service, tasks: Tasks, shutdown: &CancellationToken) -> Result<(), Broken> {
-    let (config, parting) = (service.config().clone(), service.parting());
+    let (config, parting) = (service.config(), service.parting());
     let old = sleep(config.connection_age_max);
     let handshake = h2::server::Builder::new()
         .initial_window_size(STREAM_WINDOW_BYTES)
@@ -89,14 +89,22 @@ async fn run(io: Box<dyn Io>, service: Service, tasks: Tasks, shutdown: &Cancell
         .max_concurrent_streams(config.streams_per_connection_max)
         .handshake(Output::new(io));
     let mut http2 = timeout(config.keepalive_interval, handshake).await.map_err(|_| Broken::Silent)??;
-    let keepalive = Keepalive::new(http2.ping_pong().expect("taken once"), &config);
-    let mut connection = Connection { service, tasks, http2, calls: FuturesUnordered::new(), keepalive };
+    let keepalive = Keepalive::new(http2.ping_pong().expect("taken once"), config);
+    let mut connection =
+        Connection { service: service.clone(), tasks, http2, calls: FuturesUnordered::new(), keepalive };
+    // In a set it has a waker of its own, and is not looked at whenever a call goes on.
+    let mut leave = FuturesUnordered::from_iter([async {
+        tokio::select! {
+            biased;
+            () = shutdown.cancelled() => {}
+            () = parting => {}
+            () = old => {}
+        }
+    }]);
     tokio::select! {
         biased;
         ended = poll_fn(|ctx| connection.poll(ctx)) => return ended,
-        () = shutdown.cancelled() => {}
-        () = parting.cancelled() => {}
-        () = old => {}
+        _ = leave.next() => {}
     }
     connection.http2.graceful_shutdown();
     timeout(config.connection_age_grace, poll_fn(|ctx| connection.poll(ctx))).await.unwrap_or(Err(Broken::Overdue))

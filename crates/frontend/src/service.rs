@@ -132,9 +132,9 @@ impl Service {
         ops.set_health(health).await;
     }
 
-    /// Cancelled when those who are connected now are to go.
-    pub(crate) fn parting(&self) -> CancellationToken {
-        self.inner.state.parting.token()
+    /// Ready when those who are connected now are to go.
+    pub(crate) fn parting(&self) -> impl Future<Output = ()> {
+        self.inner.state.parting.asked()
     }
 
     pub(crate) fn config(&self) -> &Config {

@@ -52,13 +52,13 @@ pub(super) async fn long_poll(
     partition: PartitionKey,
     request: matching_request::Request,
 ) -> Result<Bytes, Error> {
-    let parting = call.state.parting.token();
+    let parting = call.state.parting.asked();
     let poll_id = call.state.entropy.next_u64().max(1);
     let mut poll = pin!(call.poll(namespace, partition.clone(), poll_id, request));
     let answer = tokio::select! {
         biased;
         answer = &mut poll => answer,
-        () = parting.cancelled() => {
+        () = parting => {
             // Matching ends the poll, and not this node: a task that is on its way here arrives.
             let cancel = matching_request::Request::CancelPolls(CancelPolls { poll_id, ..CancelPolls::default() });
             let cancelled = call.matching(namespace, partition, cancel);
