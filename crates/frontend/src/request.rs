@@ -27,6 +27,15 @@ pub(crate) trait PublicRequest: Message + Default {
     fn scope(&self, call: &Call) -> Result<Self::Scope, Error>;
 }
 
+/// Decoded where it stays. For those that are large and many: by value, each step of a waiting call has room for it.
+impl<R: PublicRequest> PublicRequest for Box<R> {
+    type Scope = R::Scope;
+
+    fn scope(&self, call: &Call) -> Result<R::Scope, Error> {
+        R::scope(self, call)
+    }
+}
+
 /// A task that a worker was given, and the namespace it belongs to.
 pub(crate) struct Task<Token> {
     pub(crate) namespace: Arc<Namespace>,

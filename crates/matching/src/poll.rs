@@ -375,12 +375,12 @@ fn start_request(ask: &Poll, start: &Start, namespace: &str) -> Box<HistoryReque
         Poll::Workflow(poll) => history_request::Request::StartWorkflowTask(StartWorkflowTask {
             task,
             request_id,
-            poll: Some((**poll).clone()),
+            poll: Some(Box::new((**poll).clone())),
         }),
         Poll::Activity(poll) => history_request::Request::StartActivityTask(StartActivityTask {
             task,
             request_id,
-            poll: Some((**poll).clone()),
+            poll: Some(Box::new((**poll).clone())),
         }),
     };
     Box::new(HistoryRequest {

@@ -190,15 +190,15 @@ impl Handle {
         let MatchingRequest { namespace_id, namespace, partition, poll_id, request } = request;
         let partition = || partition.ok_or_else(|| defect("a request without a partition"));
         let ask = match request.ok_or_else(|| defect("an empty request"))? {
-            Request::PollWorkflow(poll) => Poll::Workflow(Arc::new(poll)),
-            Request::PollActivity(poll) => Poll::Activity(Arc::new(poll)),
+            Request::PollWorkflow(poll) => Poll::Workflow(poll.into()),
+            Request::PollActivity(poll) => Poll::Activity(poll.into()),
             Request::DispatchQuery(query) => {
                 return Ok(Taken::Query(Box::new((partition()?.into(), namespace, query))));
             }
             Request::Offer(offer) => {
                 return Ok(Taken::Done(Response::Offer(self.offer(partition()?, &namespace, offer))));
             }
-            Request::RespondQuery(respond) => return self.respond_query(respond).map(|()| body(Bytes::new())),
+            Request::RespondQuery(respond) => return self.respond_query(*respond).map(|()| body(Bytes::new())),
             Request::Describe(describe) => return Ok(body(self.describe(partition()?, &describe))),
             Request::CancelPolls(cancel) => {
                 match cancel.poll_id {

@@ -36,7 +36,7 @@ const HEARTBEAT_TOO_LARGE: &str = "Heartbeat details exceed size limit.";
 pub(super) async fn poll(
     call: Call,
     namespace: Arc<Namespace>,
-    mut request: PollActivityTaskQueueRequest,
+    mut request: Box<PollActivityTaskQueueRequest>,
 ) -> Result<Bytes, Error> {
     long_poll_timeout(&call)?;
     let limits = call.limits();

@@ -66,10 +66,10 @@ pub(super) async fn respond(
         namespace_id: namespace.id.as_str().to_owned(),
         namespace: namespace.name.clone(),
         partition: None,
-        request: Some(matching_request::Request::RespondQuery(RespondQuery {
+        request: Some(matching_request::Request::RespondQuery(Box::new(RespondQuery {
             token: Some(token),
             request: Some(request),
-        })),
+        }))),
         ..MatchingRequest::default()
     };
     if let Err(error) = call.backend().matching_at(node, Box::new(request), call.deadline).await {

@@ -22,7 +22,7 @@ use crate::validate;
 pub(super) async fn poll(
     call: Call,
     namespace: Arc<Namespace>,
-    mut request: PollWorkflowTaskQueueRequest,
+    mut request: Box<PollWorkflowTaskQueueRequest>,
 ) -> Result<Bytes, Error> {
     long_poll_timeout(&call)?;
     let limits = call.limits();
@@ -51,7 +51,7 @@ pub(super) async fn poll(
 pub(super) async fn complete(
     call: Call,
     task: Task<WorkflowTaskToken>,
-    request: RespondWorkflowTaskCompletedRequest,
+    request: Box<RespondWorkflowTaskCompletedRequest>,
 ) -> Result<Bytes, Error> {
     let limits = call.limits();
     validate::identity(&request.identity, limits.id_bytes_max)?;
@@ -71,7 +71,7 @@ pub(super) async fn complete(
     }
     let workflow_id = task.token.workflow_id.clone();
     let request = RespondWorkflowTaskCompleted { token: Some(task.token), request: Some(request) };
-    call.history(&task.namespace, &workflow_id, history_request::Request::CompleteWorkflowTask(Box::new(request))).await
+    call.history(&task.namespace, &workflow_id, history_request::Request::CompleteWorkflowTask(request)).await
 }
 
 pub(super) async fn fail(

@@ -27,21 +27,21 @@ const TERMINATE_IDENTITY_DEFAULT: &str = "frontend-service";
 pub(super) async fn start(
     call: Call,
     namespace: Arc<Namespace>,
-    mut request: StartWorkflowExecutionRequest,
+    mut request: Box<StartWorkflowExecutionRequest>,
 ) -> Result<Bytes, Error> {
     validate::start(&mut request, &call.state.config, call.state.entropy.as_ref())?;
     let workflow_id = request.workflow_id.clone();
-    call.history(&namespace, &workflow_id, Request::Start(Box::new(request))).await
+    call.history(&namespace, &workflow_id, Request::Start(request)).await
 }
 
 pub(super) async fn signal_with_start(
     call: Call,
     namespace: Arc<Namespace>,
-    mut request: SignalWithStartWorkflowExecutionRequest,
+    mut request: Box<SignalWithStartWorkflowExecutionRequest>,
 ) -> Result<Bytes, Error> {
     validate::signal_with_start(&mut request, call.limits(), call.state.entropy.as_ref())?;
     let workflow_id = request.workflow_id.clone();
-    call.history(&namespace, &workflow_id, Request::SignalWithStart(Box::new(request))).await
+    call.history(&namespace, &workflow_id, Request::SignalWithStart(request)).await
 }
 
 pub(super) async fn signal(

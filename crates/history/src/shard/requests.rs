@@ -68,7 +68,7 @@ impl Leader {
             Request::PollUpdate(request) => self.poll_update(&caller, &request),
             Request::UpdateWithStart(request) => self.update_with_start(&caller, *request),
             Request::StartWorkflowTask(request) => self.start_workflow_task(request),
-            Request::CompleteWorkflowTask(request) => self.complete_workflow_task(*request),
+            Request::CompleteWorkflowTask(request) => self.complete_workflow_task(request),
             Request::FailWorkflowTask(request) => self.fail_workflow_task(*request),
             Request::StickyQueueUnavailable(request) => self.sticky_queue_unavailable(request),
             Request::StartActivityTask(request) => self.start_activity_task(request),

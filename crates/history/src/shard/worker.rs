@@ -60,7 +60,7 @@ impl Leader {
         let run = draft.run.clone();
         let fresh = self.fresh_ids();
         let query_results = request.query_results.clone();
-        let command = CompleteWorkflowTask { token: core_token, request, fresh };
+        let command = CompleteWorkflowTask { token: core_token, request: *request, fresh };
         let reply = self.step(&mut draft, Command::CompleteWorkflowTask(Box::new(command)))?;
         let fused = match &reply {
             Reply::Refused(_) => Vec::new(),

@@ -191,7 +191,7 @@ impl Client {
     ) -> Result<Option<wf::PollWorkflowTaskQueueResponse>, Error> {
         let workflow_id = task.workflow_id.clone();
         let poll = Self::workflow_poll(queue, &task.normal_queue);
-        let request = StartWorkflowTask { task: Some(task), request_id, poll: Some(poll) };
+        let request = StartWorkflowTask { task: Some(task), request_id, poll: Some(Box::new(poll)) };
         let response = self.raw(&workflow_id, Request::StartWorkflowTask(request)).await?;
         Ok((!response.task_gone).then(|| wf::PollWorkflowTaskQueueResponse::decode(response.body).unwrap()))
     }
@@ -218,8 +218,8 @@ impl Client {
     ) -> Result<wf::RespondWorkflowTaskCompletedResponse, Error> {
         let token = WorkflowTaskToken::decode(&task.task_token[..]).unwrap();
         let workflow_id = token.workflow_id.clone();
-        let request = RespondWorkflowTaskCompleted { token: Some(token), request: Some(request) };
-        self.call(&workflow_id, Request::CompleteWorkflowTask(Box::new(request))).await
+        let request = RespondWorkflowTaskCompleted { token: Some(token), request: Some(Box::new(request)) };
+        self.call(&workflow_id, Request::CompleteWorkflowTask(request)).await
     }
 
     /// `normal` is empty unless the queue is a sticky one.
@@ -247,7 +247,8 @@ impl Client {
             let task = self.matching.take(QUEUE, TaskKind::Activity.into()).await;
             let workflow_id = task.workflow_id.clone();
             let poll = Some(Self::activity_poll());
-            let request = StartActivityTask { task: Some(task), request_id: self.entropy.uuid(), poll };
+            let request =
+                StartActivityTask { task: Some(task), request_id: self.entropy.uuid(), poll: poll.map(Box::new) };
             let response = self.raw(&workflow_id, Request::StartActivityTask(request)).await.unwrap();
             if !response.task_gone {
                 return wf::PollActivityTaskQueueResponse::decode(response.body).unwrap();

@@ -40,10 +40,10 @@ fn answers(client: &Client, run_id: &str) -> Vec<Request> {
     };
     let address = Some(ActivityAddress { token: Some(activity), ..Default::default() });
     vec![
-        Request::CompleteWorkflowTask(Box::new(RespondWorkflowTaskCompleted {
+        Request::CompleteWorkflowTask(RespondWorkflowTaskCompleted {
             token: token.clone(),
             request: Some(Default::default()),
-        })),
+        }),
         Request::FailWorkflowTask(Box::new(RespondWorkflowTaskFailed { token, request: Some(Default::default()) })),
         Request::CompleteActivity(RespondActivityTaskCompleted {
             address: address.clone(),
@@ -85,7 +85,7 @@ fn what_a_token_leaves_out_is_not_checked() {
             let token = WorkflowTaskToken { attempt, ..workflow_task(client, &run_id) };
             let mut request = RespondWorkflowTaskCompleted { token: Some(token), ..Default::default() };
             request.request.get_or_insert_default().commands = vec![schedule_activity("a")];
-            client.raw("w", Request::CompleteWorkflowTask(Box::new(request)))
+            client.raw("w", Request::CompleteWorkflowTask(request))
         };
         let not_found = Error::NotFound("Workflow task not found.".into());
         assert_eq!(complete(1).await.unwrap_err(), not_found, "nobody has it");

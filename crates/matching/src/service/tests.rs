@@ -198,16 +198,16 @@ impl Bed {
     ) -> JoinHandle<Result<Bytes, Error>> {
         let (identity, worker_instance_key) = (format!("id-{worker}"), worker.to_owned());
         let request = match kind {
-            TaskKind::Activity => Request::PollActivity(PollActivityTaskQueueRequest {
+            TaskKind::Activity => Request::PollActivity(Box::new(PollActivityTaskQueueRequest {
                 identity,
                 worker_instance_key,
                 ..Default::default()
-            }),
-            _ => Request::PollWorkflow(PollWorkflowTaskQueueRequest {
+            })),
+            _ => Request::PollWorkflow(Box::new(PollWorkflowTaskQueueRequest {
                 identity,
                 worker_instance_key,
                 ..Default::default()
-            }),
+            })),
         };
         let handle = self.handle.clone();
         let poll = tokio::task::spawn_local(async move {
@@ -318,7 +318,7 @@ async fn a_poll_without_a_task_ends_empty_before_its_deadline() {
         let started = Instant::now();
         assert_eq!(bed.poll(WF, false, "a").await.await.unwrap().unwrap(), "");
         assert_eq!(started.elapsed().as_secs(), 60);
-        let poll = Request::PollWorkflow(PollWorkflowTaskQueueRequest::default());
+        let poll = Request::PollWorkflow(Box::default());
         let short = call(bed.handle.clone(), key(WF, false), poll, Duration::from_secs(5)).await;
         assert_eq!(short, Ok(Response::Body(Bytes::new())));
         assert_eq!(started.elapsed().as_secs(), 64);
@@ -403,7 +403,7 @@ async fn a_task_delivered_to_a_poll_that_is_dropped_unread_is_not_lost() {
         let mut poll = Box::pin(call(
             bed.handle.clone(),
             key(WF, false),
-            Request::PollWorkflow(PollWorkflowTaskQueueRequest::default()),
+            Request::PollWorkflow(Box::default()),
             Duration::from_secs(70),
         ));
         assert!(futures_util::poll!(&mut poll).is_pending());
@@ -713,7 +713,8 @@ async fn a_query_is_answered_by_the_worker_that_gets_it() {
         let token = QueryTaskToken::decode(given.task_token.as_slice()).unwrap();
         assert_eq!((token.node_id, token.namespace_id.as_str()), (7, "ns"));
         let request = RespondQueryTaskCompletedRequest { error_message: "no".into(), ..Default::default() };
-        let respond = Request::RespondQuery(RespondQuery { token: Some(token), request: Some(request.clone()) });
+        let respond =
+            Request::RespondQuery(Box::new(RespondQuery { token: Some(token), request: Some(request.clone()) }));
         bed.call(key(WF, false), respond.clone()).await.unwrap();
         let expected = DispatchQueryResponse { answer: Some(request), no_poller: false };
         assert_eq!(asked.await, Ok(Response::Query(Box::new(expected))));
@@ -817,10 +818,10 @@ async fn a_queue_is_watched_only_while_it_waits_for_a_time() {
 
 /// A poll for activities by a worker that wants a rate for the queue.
 fn limited_poll(bed: &Bed, rate: Option<f64>) -> JoinHandle<Result<Bytes, Error>> {
-    let request = Request::PollActivity(PollActivityTaskQueueRequest {
+    let request = Request::PollActivity(Box::new(PollActivityTaskQueueRequest {
         task_queue_metadata: rate.map(|rate| TaskQueueMetadata { max_tasks_per_second: Some(rate) }),
         ..Default::default()
-    });
+    }));
     let handle = bed.handle.clone();
     tokio::task::spawn_local(async move {
         match call(handle, key(ACT, false), request, Duration::from_secs(70)).await? {
