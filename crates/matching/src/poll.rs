@@ -48,20 +48,30 @@ pub(crate) struct Polling {
 struct Ticket<'a> {
     handle: &'a Handle,
     key: &'a Key,
-    poll_id: u64,
     ask: &'a Poll,
     poller: PollerId,
     /// The poll's end in the matcher's time.
     end: Duration,
-    inbox: oneshot::Receiver<Delivery>,
+    line: Line,
     held: Option<Held>,
-    /// A shard is starting a task for this poll.
-    promised: Option<oneshot::Receiver<FusedTask>>,
     /// Until the answer leaves, or the poll is parked again.
     serving: Option<Serving>,
     /// When it was parked last, no task was there.
     was_waiting: bool,
     _counted: metrics::Held,
+}
+
+/// The other end of a [`Waiter`].
+struct Line {
+    inbox: oneshot::Receiver<Delivery>,
+    bell: oneshot::Receiver<FusedTask>,
+}
+
+impl Line {
+    fn of(poll_id: u64, ask: &Poll) -> (Self, Waiter) {
+        let ((deliver, inbox), (ring, bell)) = (oneshot::channel(), oneshot::channel());
+        (Self { inbox, bell }, Waiter { poll_id, deliver, bell: ring, ask: ask.clone() })
+    }
 }
 
 /// What came of starting a task.
@@ -106,30 +116,36 @@ impl Handle {
         if end <= arrived {
             return Ok(Bytes::new());
         }
-        let Some(mut ticket) = self.enter(poll, end - arrived)? else {
+        let entered = self.now();
+        let Some(mut ticket) = self.enter(poll, entered, end - arrived)? else {
             return Ok(Bytes::new());
         };
         // Asked after parking: if the partition moves later, this poll is among those ended.
         let owned = self.inner.upstream.owns(partition);
         let end = if owned { end } else { end.min(arrived + config.misrouted_poll) };
         loop {
-            let (answer, matched) = match ticket.wait(end).await {
-                Delivery::End => {
+            let rung = timeout_at(end, &mut ticket.line.bell).await.ok();
+            // What arrives from now on is given back when the ticket is dropped.
+            let (answer, matched) = match ticket.line.inbox.try_recv() {
+                // Its time is over, or the partition is not loaded any more.
+                Ok(Delivery::End) | Err(_) => {
                     count::empty(namespace, key);
                     return Ok(Bytes::new());
                 }
-                Delivery::Reserved(answer, serving) => {
+                Ok(Delivery::Reserved(matched, serving)) => {
                     ticket.serving = serving;
-                    let matched = Instant::now();
-                    let answer = ticket.receive(answer, deadline).await;
+                    // A task that is being committed is waited for beyond the poll's end.
+                    let rung =
+                        if rung.is_some() { rung } else { timeout_at(deadline, &mut ticket.line.bell).await.ok() };
+                    let answer = rung.and_then(Result::ok).and_then(|fused| ticket.receive(fused));
                     if answer.is_some() {
-                        count::served(namespace, key, true, matched.elapsed());
+                        count::served(namespace, key, true, self.now().saturating_sub(matched));
                     }
                     (answer, matched)
                 }
-                Delivery::Work(held, serving) => {
+                Ok(Delivery::Work(held, serving)) => {
                     ticket.serving = serving;
-                    let (matched, rank) = (Instant::now(), held.place.rank);
+                    let (matched, rank) = (self.now(), held.place.rank);
                     let scheduled = held.payload.scheduled();
                     let answer = ticket.serve(held, namespace, deadline).await;
                     if answer.is_some() {
@@ -142,7 +158,7 @@ impl Handle {
                 }
             };
             if let Some(answer) = answer {
-                return Ok(match ticket.scaling(matched - arrived) {
+                return Ok(match ticket.scaling(matched.saturating_sub(entered)) {
                     Some(decision) => ticket.with_decision(&answer, decision),
                     None => answer,
                 });
@@ -152,14 +168,15 @@ impl Handle {
             if is_gone || Instant::now() >= end {
                 return Ok(Bytes::new());
             }
-            ticket.park();
+            let waiter;
+            (ticket.line, waiter) = Line::of(poll.id, &poll.ask);
+            ticket.park(waiter);
         }
     }
 
     /// Parks a new poll; `None` when its worker has announced its shutdown.
-    fn enter<'a>(&'a self, poll: &'a Polling, wait: Duration) -> Result<Option<Ticket<'a>>, Error> {
+    fn enter<'a>(&'a self, poll: &'a Polling, now: Duration, wait: Duration) -> Result<Option<Ticket<'a>>, Error> {
         let Polling { key, namespace, ask, .. } = poll;
-        let now = self.now();
         let config = &self.inner.config;
         let seen = Seen::of(ask, self.inner.clock.now());
         let mut state = self.lock();
@@ -182,22 +199,20 @@ impl Handle {
         state.polls += 1;
         let poller = PollerId(state.next_number());
         drop(state);
-        let (_, inbox) = oneshot::channel();
+        let (line, waiter) = Line::of(poll.id, ask);
         let mut ticket = Ticket {
             handle: self,
             key,
-            poll_id: poll.id,
             ask,
             poller,
             end: now + wait,
-            inbox,
+            line,
             held: None,
-            promised: None,
             serving: None,
             was_waiting: false,
             _counted: count::waits(namespace, key),
         };
-        ticket.park();
+        ticket.park(waiter);
         Ok(Some(ticket))
     }
 
@@ -219,32 +234,14 @@ impl Handle {
 
 impl Ticket<'_> {
     /// Parks, under the same id and so at the old place when it was parked before.
-    fn park(&mut self) {
-        let (deliver, inbox) = oneshot::channel();
-        self.inbox = inbox;
+    fn park(&mut self, payload: Waiter) {
         self.serving = None;
-        let payload = Waiter { poll_id: self.poll_id, deliver, ask: self.ask.clone() };
         self.handle.step(self.key, Input::Park { poller: self.poller, deadline: self.end, payload });
-        self.was_waiting = self.inbox.is_empty();
+        self.was_waiting = self.line.inbox.is_empty();
     }
 
-    async fn wait(&mut self, end: Instant) -> Delivery {
-        match timeout_at(end, &mut self.inbox).await {
-            Ok(Ok(delivery)) => delivery,
-            // The partition is not loaded any more.
-            Ok(Err(_)) => Delivery::End,
-            // What arrives from now on is given back when the ticket is dropped.
-            Err(_) => Delivery::End,
-        }
-    }
-
-    /// Waits for the task that a shard is starting for this poll; `None` sends the poll back to its queue.
-    async fn receive(&mut self, promise: oneshot::Receiver<FusedTask>, deadline: Instant) -> Option<Bytes> {
-        // From here on a dropped poll gives the task back.
-        let promise = self.promised.insert(promise);
-        let fused = timeout_at(deadline, promise).await.ok()?;
-        self.promised = None;
-        let mut fused = fused.ok()?;
+    /// The answer in a task that a shard has started for this poll; `None` sends the poll back to its queue.
+    fn receive(&self, mut fused: FusedTask) -> Option<Bytes> {
         let answer = fused.response.take();
         if answer.is_some() {
             self.count_fused(Rank::of_priority(fused.task.priority_key));
@@ -330,20 +327,18 @@ impl Ticket<'_> {
 
 impl Drop for Ticket<'_> {
     fn drop(&mut self) {
-        self.inbox.close();
-        let undelivered = match self.inbox.try_recv() {
+        // What is not sent by now cannot be sent any more, and its sender takes it back.
+        self.line.inbox.close();
+        self.line.bell.close();
+        let undelivered = match self.line.inbox.try_recv() {
             Ok(Delivery::Work(held, _)) => Some(held),
-            Ok(Delivery::Reserved(promise, _)) => {
-                self.promised = Some(promise);
+            Ok(Delivery::Reserved(_, serving)) => {
+                self.serving = serving;
                 None
             }
             Ok(Delivery::End) | Err(_) => None,
         };
-        let fused = self.promised.take().and_then(|mut promise| {
-            // What is not sent by now cannot be sent any more, and its shard takes it back.
-            promise.close();
-            promise.try_recv().ok()
-        });
+        let fused = self.line.bell.try_recv().ok();
         let now = self.handle.now();
         let mut state = self.handle.lock();
         state.polls -= 1;

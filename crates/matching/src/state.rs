@@ -95,7 +95,11 @@ pub(crate) type Step = Input<Waiter, TaskKey, Work>;
 pub(crate) struct Waiter {
     /// What its frontend calls it; 0 when it has no name.
     pub poll_id: u64,
+    /// Wakes nobody: the poll reads it when `bell` has rung.
     pub deliver: oneshot::Sender<Delivery>,
+    /// Rings by being dropped, or with the task of the shard that has reserved the poll. So a poll sleeps on while its
+    /// task is committed.
+    pub bell: oneshot::Sender<FusedTask>,
     pub ask: Poll,
 }
 
@@ -103,8 +107,8 @@ pub(crate) struct Waiter {
 #[derive(Debug)]
 pub(crate) enum Delivery {
     Work(Held, Option<Serving>),
-    /// A shard is committing a task for this poller; it tells what came of it, or drops the sender.
-    Reserved(oneshot::Receiver<FusedTask>, Option<Serving>),
+    /// Since then a shard is committing a task for this poller, and has its bell.
+    Reserved(Duration, Option<Serving>),
     End,
 }
 
@@ -184,12 +188,11 @@ impl Slot {
                 }
             }
             Output::Reserved { payload, .. } => {
-                let (deliver, answer) = oneshot::channel();
                 let serving = self.begin_serving(&payload.ask, now);
-                if payload.deliver.send(Delivery::Reserved(answer, serving)).is_err() {
+                if payload.deliver.send(Delivery::Reserved(now, serving)).is_err() {
                     return Some(Input::Reserve);
                 }
-                effects.reserved = Some(Reservation { poll: payload.ask, deliver });
+                effects.reserved = Some(Reservation { poll: payload.ask, deliver: payload.bell });
                 None
             }
             Output::End { payload, .. } => {

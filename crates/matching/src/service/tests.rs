@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::future::Future;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Wake, Waker};
 
 use api::internal::{
     DispatchQuery, DispatchQueryResponse, HistoryResponse, QueryTaskToken, RespondQuery, ShardBacklog, TaskKind,
@@ -630,6 +631,34 @@ async fn a_reserved_poller_gets_the_committed_task_or_its_place_back() {
         assert!(reservation.deliver.send(fused("r1", Some("late"))).is_err());
     })
     .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reserved_poll_sleeps_until_its_task_is_committed_also_beyond_its_end() {
+    with_service(|bed| async move {
+        let request = Request::PollActivity(Box::default());
+        let mut poll = pin!(bed.call(key(ACT, false), request));
+        let woken = Arc::new(Woken::default());
+        let waker = Waker::from(Arc::clone(&woken));
+        assert!(poll.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
+        let reservation = bed.reserve().unwrap();
+        settle().await;
+        assert!(!woken.0.load(Ordering::Relaxed));
+        pass(Config::default().long_poll.as_secs() + 1).await;
+        assert!(poll.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
+        reservation.deliver.send(fused("r1", Some("fused"))).unwrap();
+        assert!(matches!(poll.await, Ok(Response::Body(body)) if body.starts_with(b"fused")));
+    })
+    .await;
+}
+
+#[derive(Default)]
+struct Woken(AtomicBool);
+
+impl Wake for Woken {
+    fn wake(self: Arc<Self>) {
+        self.0.store(true, Ordering::Relaxed);
+    }
 }
 
 #[tokio::test(start_paused = true)]
