@@ -16,7 +16,6 @@ use temporalio_protos::temporal::api::workflowservice::v1::{
 use super::input::Answer;
 use super::leader::{Fault, Leader};
 use super::requests::Caller;
-use super::worker::run_of;
 use crate::error;
 use crate::run::RunKey;
 
@@ -24,11 +23,7 @@ impl Leader {
     pub(super) fn start_activity_task(&mut self, request: StartActivityTask) -> Result<Answer, Fault> {
         let StartActivityTask { task, request_id, poll } = request;
         let (task, poll) = (task.unwrap_or_default(), poll.unwrap_or_default());
-        let run = run_of(&task);
-        self.dispatch.started(&run, TaskKind::Activity, &task);
-        if !self.load(&run)? {
-            return Ok(Answer::task_gone());
-        }
+        let Some(run) = self.started_run(TaskKind::Activity, &task)? else { return Ok(Answer::task_gone()) };
         let command = execution::workflow::StartActivityTask {
             scheduled_event_id: task.scheduled_event_id,
             stamp: task.stamp,

@@ -226,9 +226,8 @@ impl Cache {
         self.runs.get(run).map(|entry| &**entry)
     }
 
-    /// With the cache's own key, which has done its work already: see [`RunKey`].
-    pub(super) fn get_key_value(&self, run: &RunKey) -> Option<(&RunKey, &Entry)> {
-        self.runs.get_key_value(run).map(|(run, entry)| (run, &**entry))
+    pub(super) fn own_key(&self, run: &RunKey) -> Option<&RunKey> {
+        self.runs.get_key_value(run).map(|(run, _)| run)
     }
 
     /// Marks the run as used now.

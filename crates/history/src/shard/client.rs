@@ -18,7 +18,7 @@ use crate::run::RunKey;
 
 impl Leader {
     pub(super) fn signal(&mut self, caller: &Caller, request: SignalWorkflowExecutionRequest) -> Result<Answer, Fault> {
-        let execution = named(request.workflow_execution.clone())?;
+        let execution = named(request.workflow_execution.as_ref())?;
         let run = self.resolve(&caller.workflow(&execution.workflow_id), &execution.run_id)?;
         let signaled = EventType::WorkflowExecutionSignaled;
         let link = link_to_request(&caller.namespace, &run, request.request_id.clone(), signaled);
@@ -31,7 +31,7 @@ impl Leader {
         caller: &Caller,
         request: RequestCancelWorkflowExecutionRequest,
     ) -> Result<Answer, Fault> {
-        let execution = named(request.workflow_execution.clone())?;
+        let execution = named(request.workflow_execution.as_ref())?;
         let run = self.resolve(&caller.workflow(&execution.workflow_id), &execution.run_id)?;
         self.check_chain(&run, &request.first_execution_run_id)?;
         self.command(&run, Command::RequestCancel(Box::new(request)))?;
@@ -43,7 +43,7 @@ impl Leader {
         caller: &Caller,
         request: TerminateWorkflowExecutionRequest,
     ) -> Result<Answer, Fault> {
-        let execution = named(request.workflow_execution.clone())?;
+        let execution = named(request.workflow_execution.as_ref())?;
         let run = self.resolve(&caller.workflow(&execution.workflow_id), &execution.run_id)?;
         self.check_chain(&run, &request.first_execution_run_id)?;
         self.command(&run, Command::Terminate(Box::new(request)))?;

@@ -35,7 +35,7 @@ impl Leader {
         caller: &Caller,
         request: &GetWorkflowExecutionHistoryRequest,
     ) -> Result<Answer, Fault> {
-        let execution = named(request.execution.clone())?;
+        let execution = named(request.execution.as_ref())?;
         let workflow = caller.workflow(&execution.workflow_id);
         let token = decode_token(&request.next_page_token, &execution.run_id)?;
         let run_id = token.as_ref().map_or(&execution.run_id, |token| &token.run_id);

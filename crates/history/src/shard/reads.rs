@@ -44,43 +44,57 @@ pub(super) fn count_loads() -> metrics::Tally {
 impl Leader {
     /// Brings the run into the cache. Says whether it exists.
     pub(super) fn load(&mut self, run: &RunKey) -> Result<bool, Fault> {
+        Ok(self.find(run)?.is_some())
+    }
+
+    /// The same, with the key that the cache has for it. Each later look is cheaper with that one: see [`RunKey`].
+    pub(super) fn find(&mut self, run: &RunKey) -> Result<Option<RunKey>, Fault> {
         self.loads.add(1);
-        if !self.cache.contains(run) {
-            metrics::CACHE_MISS.add(CACHE, 1);
-            let rows = self.state_rows(run)?;
-            if rows.is_empty() {
-                return Ok(false);
+        let run = match self.cache.own_key(run) {
+            Some(own) => own.clone(),
+            None => {
+                metrics::CACHE_MISS.add(CACHE, 1);
+                let Some(entry) = self.read_entry(run)? else { return Ok(None) };
+                self.cache.insert(run.clone(), entry);
+                run.clone()
             }
-            let mut decoded = Vec::with_capacity(rows.len());
-            let prefix = state::prefix(run).len();
-            for (key, value) in &rows {
-                let row = state::row(&key[prefix..]).ok_or_else(|| unreadable(run, "row key"))?;
-                decoded.push((row, value.clone()));
-            }
-            if Planted::ForgetRequests.is_on() {
-                decoded.retain(|(row, _)| !matches!(row, RowKey::SignalRequest(_)));
-            }
-            let state = State::decode(&decoded).map_err(|error| unreadable(run, &error.to_string()))?;
-            if state.delete_after().is_some() {
-                self.cache.note_cold(run);
-            }
-            let mut entry = Entry::new(None);
-            entry.pending = PendingRow { exists: is_pending(&state), may_list: true, wants_list: false };
-            entry.presumed = self.wake_up_of(&state);
-            entry.state = Some(Arc::new(state));
-            for (row, value) in decoded {
-                entry.size(row, Some(value.len()));
-            }
-            self.cache.insert(run.clone(), entry);
-        }
-        let entry = self.cache.touch(run).expect("loaded above");
+        };
+        let entry = self.cache.touch(&run).expect("loaded above");
         if !Planted::ReadUncommitted.is_on() {
             self.depends = self.depends.max(entry.last_seq);
         }
         if entry.is_quarantined {
             return Err(error::quarantined().into());
         }
-        Ok(entry.state.is_some())
+        Ok(entry.state.is_some().then_some(run))
+    }
+
+    fn read_entry(&mut self, run: &RunKey) -> Result<Option<Entry>, Fault> {
+        let rows = self.state_rows(run)?;
+        if rows.is_empty() {
+            return Ok(None);
+        }
+        let mut decoded = Vec::with_capacity(rows.len());
+        let prefix = state::prefix(run).len();
+        for (key, value) in rows {
+            let row = state::row(&key[prefix..]).ok_or_else(|| unreadable(run, "row key"))?;
+            decoded.push((row, value));
+        }
+        if Planted::ForgetRequests.is_on() {
+            decoded.retain(|(row, _)| !matches!(row, RowKey::SignalRequest(_)));
+        }
+        let state = State::decode(&decoded).map_err(|error| unreadable(run, &error.to_string()))?;
+        if state.delete_after().is_some() {
+            self.cache.note_cold(run);
+        }
+        let mut entry = Entry::new(None);
+        entry.pending = PendingRow { exists: is_pending(&state), may_list: true, wants_list: false };
+        entry.presumed = self.wake_up_of(&state);
+        entry.state = Some(Arc::new(state));
+        for (row, value) in decoded {
+            entry.size(row, Some(value.len()));
+        }
+        Ok(Some(entry))
     }
 
     pub(super) fn state_rows(&self, run: &RunKey) -> Result<Vec<(Bytes, Bytes)>, Fault> {
@@ -105,11 +119,9 @@ impl Leader {
     }
 
     pub(super) fn draft(&mut self, run: &RunKey) -> Result<Draft, Fault> {
-        if !self.load(run)? {
-            return Err(error::no_such_run(run).into());
-        }
-        let (run, entry) = self.cache.get_key_value(run).expect("loaded above");
-        Ok(Draft::new(run.clone(), Arc::clone(entry.state.as_ref().expect("it exists"))))
+        let run = self.find(run)?.ok_or_else(|| error::no_such_run(run))?;
+        let state = self.cache.get(&run).and_then(|entry| entry.state.clone()).expect("it exists");
+        Ok(Draft::new(run, state))
     }
 
     /// One command on top of the draft. A panic in the core quarantines the run.
@@ -154,10 +166,7 @@ impl Leader {
         } else {
             workflow.run(run_id)
         };
-        if !self.load(&run)? {
-            return Err(error::no_such_run(&run).into());
-        }
-        Ok(run)
+        Ok(self.find(&run)?.ok_or_else(|| error::no_such_run(&run))?)
     }
 
     /// The same for who wants to look at the run, which hides nothing then.

@@ -1,5 +1,7 @@
 //! One request, one answer: which file handles what.
 
+use std::borrow::Borrow;
+
 use api::internal::HistoryRequest;
 use api::internal::history_request::Request;
 use temporalio_protos::temporal::api::common::v1::WorkflowExecution;
@@ -26,7 +28,7 @@ impl Caller {
 }
 
 /// The execution that a request must name.
-pub(super) fn named(execution: Option<WorkflowExecution>) -> Result<WorkflowExecution, Fault> {
+pub(super) fn named<E: Borrow<WorkflowExecution>>(execution: Option<E>) -> Result<E, Fault> {
     execution.ok_or_else(|| error::malformed("Execution").into())
 }
 

@@ -29,11 +29,7 @@ impl Leader {
     pub(super) fn start_workflow_task(&mut self, request: StartWorkflowTask) -> Result<Answer, Fault> {
         let StartWorkflowTask { task, request_id, poll } = request;
         let (task, poll) = (task.unwrap_or_default(), poll.unwrap_or_default());
-        let run = run_of(&task);
-        self.dispatch.started(&run, TaskKind::Workflow, &task);
-        if !self.load(&run)? {
-            return Ok(Answer::task_gone());
-        }
+        let Some(run) = self.started_run(TaskKind::Workflow, &task)? else { return Ok(Answer::task_gone()) };
         let command = execution::workflow::StartWorkflowTask {
             scheduled_event_id: task.scheduled_event_id,
             stamp: task.stamp,
@@ -48,6 +44,14 @@ impl Leader {
             Reply::Refused(rejection) => Err(error::rejected(rejection).into()),
             _ => Ok(Answer::task_gone()),
         }
+    }
+
+    /// The run of a task that matching has no more, if there is one. It is loaded.
+    pub(super) fn started_run(&mut self, kind: TaskKind, task: &TaskRef) -> Result<Option<RunKey>, Fault> {
+        let run = run_of(task);
+        let run = self.cache.own_key(&run).cloned().unwrap_or(run);
+        self.dispatch.started(&run, kind, task);
+        self.find(&run)
     }
 
     pub(super) fn complete_workflow_task(&mut self, request: RespondWorkflowTaskCompleted) -> Result<Answer, Fault> {
@@ -196,6 +200,6 @@ impl Leader {
     }
 }
 
-pub(super) fn run_of(task: &TaskRef) -> RunKey {
+fn run_of(task: &TaskRef) -> RunKey {
     WorkflowKey::new(&task.namespace_id, &task.workflow_id).run(&task.run_id)
 }
