@@ -235,11 +235,16 @@ impl Handle {
         let give_up = margin.min(now + patience);
         loop {
             let answer = self.ask(request.clone(), QueryQueue::StickyFirst, deadline).await?;
-            let Answer::WaitForEvents { run_id, empty, wake } = answer else { return response(answer) };
-            bind::to_run(&mut request, &run_id);
-            if timeout_at(give_up, wake).await.is_err() {
-                return Ok(HistoryResponse { body: empty, ..HistoryResponse::default() });
-            }
+            let Answer::WaitForEvents { run, next_event_id, wake } = answer else { return response(answer) };
+            let body = match timeout_at(give_up, wake).await {
+                Ok(Ok(page)) => page,
+                Ok(Err(_)) => {
+                    bind::to_run(&mut request, run.run_id.as_str());
+                    continue;
+                }
+                Err(_) => shard::empty_page(&run, next_event_id),
+            };
+            return Ok(HistoryResponse { body, ..HistoryResponse::default() });
         }
     }
 }

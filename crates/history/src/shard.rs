@@ -60,6 +60,7 @@ use tokio_util::sync::CancellationToken;
 
 pub(crate) use cache::Budget;
 use cache::Cache;
+pub(crate) use history::empty_page;
 pub(crate) use input::{Answer, Ask, Input, Progress, QueryDispatch, QueryOutcome, QueryQueue, UpdateWait};
 use leader::{Ended, Leader, Stop};
 

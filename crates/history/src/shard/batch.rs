@@ -9,7 +9,7 @@ use traces::Span;
 
 use super::errands::Errand;
 use super::input::{Answer, QueryOutcome, ReplyTo};
-use super::readers::Awaited;
+use super::readers::Come;
 use super::update::UpdateNews;
 use crate::run::RunKey;
 use api::Error;
@@ -78,7 +78,7 @@ pub(super) struct AfterCommit {
     /// Errands that a scan found in what was just written.
     pub(super) found: Vec<(RunKey, Errand)>,
     /// Runs with new events.
-    pub(super) changed: Vec<(RunKey, Awaited)>,
+    pub(super) changed: Vec<(RunKey, Come)>,
     pub(super) deliveries: Vec<Delivery>,
     /// Results of queries that rode on a task.
     pub(super) queries: Vec<(oneshot::Sender<QueryOutcome>, QueryOutcome)>,

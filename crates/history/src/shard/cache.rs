@@ -178,6 +178,8 @@ pub(super) struct Cache {
     clock: u64,
     /// Runs that hardly anybody will ask for, oldest first. Some may be gone.
     cold: VecDeque<RunKey>,
+    /// Runs whose result is told, and the proposal that closed each.
+    told: VecDeque<(u64, RunKey)>,
     /// How many were inserted, and how many were added to `cold`, that no eviction has made up for.
     newly_inserted: usize,
     newly_cold: usize,
@@ -198,6 +200,7 @@ impl Cache {
             loans: budget.loans(),
             clock: 0,
             cold: VecDeque::new(),
+            told: VecDeque::new(),
             newly_inserted: 0,
             newly_cold: 0,
             currents: HashMap::default(),
@@ -283,6 +286,11 @@ impl Cache {
         }
     }
 
+    /// Who waited for the run has its result. It goes as soon as it may, while the processor still has it at hand.
+    pub(super) fn note_told(&mut self, run: RunKey, seq: u64) {
+        self.told.push_back((seq, run));
+    }
+
     /// A task of the run is so far back in its queue that the run would be pushed out before its turn, and would push
     /// out others meanwhile.
     pub(super) fn note_left(&mut self, run: &RunKey) {
@@ -339,6 +347,11 @@ impl Cache {
                 Some(entry) if entry.may_go(applied_seq) => unlisted.extend(self.let_go(run)),
                 Some(_) => self.cold.push_back(run),
                 None => {}
+            }
+        }
+        while let Some((_, run)) = self.told.pop_front_if(|(seq, _)| *seq <= applied_seq) {
+            if self.runs.get(&run).is_some_and(|entry| entry.may_go(applied_seq) && !entry.pending.exists) {
+                self.remove(&run);
             }
         }
         // The rows of applied batches say the same.

@@ -17,6 +17,7 @@ use temporalio_protos::temporal::api::workflowservice::v1::{
     GetWorkflowExecutionHistoryReverseResponse,
 };
 
+use super::cache::EventBatch;
 use super::input::Answer;
 use super::leader::{Fault, Leader};
 use super::readers::Awaited;
@@ -148,10 +149,9 @@ impl Leader {
     }
 
     fn wait_for(&mut self, awaited: Awaited, run: &RunKey, next: i64) -> Result<Answer, Fault> {
-        let empty = encode_page(&[], Some(&HistoryPageToken::at(run, next, next)));
         let wake =
             self.readers.add(run, awaited, self.context.config.history_waiters_max).ok_or_else(error::shard_busy)?;
-        Ok(Answer::WaitForEvents { run_id: run.run_id.as_str().to_owned(), empty, wake })
+        Ok(Answer::WaitForEvents { run: run.clone(), next_event_id: next, wake })
     }
 }
 
@@ -185,6 +185,17 @@ fn decode_token(bytes: &[u8], run_id: &str) -> Result<Option<HistoryPageToken>, 
         return Err(error::page_token_of_another_run().into());
     }
     Ok(Some(token))
+}
+
+/// For a reader who has waited in vain.
+pub(crate) fn empty_page(run: &RunKey, next_event_id: i64) -> Bytes {
+    encode_page(&[], Some(&HistoryPageToken::at(run, next_event_id, next_event_id)))
+}
+
+/// For who wants the close event, which is the last of the batch.
+pub(super) fn last_event_page(batch: &EventBatch) -> Option<Bytes> {
+    let before = usize::try_from(batch.next - batch.first - 1).ok()?;
+    Some(encode_page(&[wire::some_events(&batch.bytes, before, 1)?], None))
 }
 
 fn encode_page(pieces: &[Bytes], token: Option<&HistoryPageToken>) -> Bytes {

@@ -46,11 +46,11 @@ pub(crate) enum QueryQueue {
 /// What the asking task does next.
 pub(crate) enum Answer {
     Response(HistoryResponse),
-    /// Nothing new for a reader of history: wait for `wake`, or answer with `empty`.
+    /// Nothing new for a reader of history. `wake` has its answer, or is dropped: then it asks again.
     WaitForEvents {
-        run_id: String,
-        empty: Bytes,
-        wake: oneshot::Receiver<()>,
+        run: RunKey,
+        next_event_id: i64,
+        wake: oneshot::Receiver<Bytes>,
     },
     /// The update is on its way.
     Update(Box<UpdateWait>),

@@ -546,7 +546,9 @@ impl Leader {
             self.errands.push(&run, errand, origin, errands_max);
         }
         for (run, come) in changed {
-            self.readers.wake(&run, come);
+            if self.readers.wake(&run, &come) {
+                self.cache.note_told(run, self.committed_seq);
+            }
         }
         for delivery in deliveries {
             self.deliver(delivery);

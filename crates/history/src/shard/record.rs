@@ -11,7 +11,7 @@ use super::count;
 use super::draft::Draft;
 use super::input::QueryOutcome;
 use super::leader::{Fault, Leader};
-use super::readers::Awaited;
+use super::readers::Come;
 use super::update;
 use crate::heat;
 use crate::run::RunKey;
@@ -70,8 +70,7 @@ impl Leader {
                 self.building.put(visible::key(&run), state.list_row());
             }
         }
-        let come = if state.delete_after().is_some() { Awaited::End } else { Awaited::AnyEvent };
-        self.record_events(&run, &changes, come);
+        self.record_events(&run, &state, &changes);
         self.building.after.tasks.extend(tasks.into_iter().map(|task| (run.clone(), task)));
         self.cache.update(&run, |entry| entry.state = Some(state));
         if is_durable {
@@ -103,7 +102,7 @@ impl Leader {
     }
 
     /// The events of the decision are one value.
-    fn record_events(&mut self, run: &RunKey, changes: &[Change], come: Awaited) {
+    fn record_events(&mut self, run: &RunKey, state: &State, changes: &[Change]) {
         let events = changes.iter().filter_map(|change| match change {
             Change::Event(event) => Some(&**event),
             _ => None,
@@ -112,8 +111,9 @@ impl Leader {
         let last = events.clone().next_back().map_or(first.event_id, |event| event.event_id);
         let bytes = wire::encode_history(events);
         self.building.put(event::key(run, first.event_id), &bytes);
-        self.building.after.changed.push((run.clone(), come));
         let batch = EventBatch { first: first.event_id, next: last + 1, bytes, seq: self.next_seq };
+        let come = if state.delete_after().is_some() { Come::End(batch.clone()) } else { Come::Events };
+        self.building.after.changed.push((run.clone(), come));
         let (applied_seq, bytes_max) = (self.applied_seq, self.context.config.cache_history_bytes_max);
         self.cache.update(run, |entry| entry.remember(batch, applied_seq, bytes_max));
     }
@@ -194,7 +194,7 @@ impl Leader {
         gone.last_seq = self.next_seq;
         self.cache.insert(run.clone(), gone);
         self.cache.note_cold(run);
-        self.building.after.changed.push((run.clone(), Awaited::End));
+        self.building.after.changed.push((run.clone(), Come::Removal));
         // Who waits for an update or a query asks again, and learns that it is gone.
         self.updates.remove(run);
         self.unblock_queries(run);

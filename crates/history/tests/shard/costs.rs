@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use temporalio_protos::temporal::api::common::v1::WorkflowExecution;
+use temporalio_protos::temporal::api::enums::v1::HistoryEventFilterType;
 use temporalio_protos::temporal::api::workflowservice::v1::GetWorkflowExecutionHistoryRequest;
 
 use crate::client::{QUEUE, complete_workflow, schedule_activity};
@@ -101,6 +102,34 @@ fn runs_that_are_over_do_not_stay_in_memory() {
         look_at_all(true).await;
         tokio::time::sleep(2 * world.retention).await;
         look_at_all(false).await;
+    });
+}
+
+#[test]
+fn a_run_whose_end_is_told_with_its_commit_is_not_read_for_that_and_leaves_memory() {
+    let mut world = World::new();
+    world.config.verify_rows = false;
+    world.live(async |life| {
+        let reads = || world.counts.state_reads.load(Ordering::Relaxed);
+        let run_id = life.client.start("w").await;
+        let before = reads();
+        let request = GetWorkflowExecutionHistoryRequest {
+            execution: Some(WorkflowExecution { workflow_id: "w".into(), run_id }),
+            wait_new_event: true,
+            history_event_filter_type: HistoryEventFilterType::CloseEvent.into(),
+            ..Default::default()
+        };
+        let (told, ()) = tokio::join!(life.client.history_page("w", request.clone()), async {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            let task = life.client.poll_workflow(QUEUE).await;
+            life.client.complete(&task, vec![complete_workflow()]).await.unwrap();
+        });
+        assert_eq!(reads(), before);
+        // The shard has its next turn.
+        life.client.signal("w", "late").await.unwrap_err();
+        tokio::time::sleep(Duration::from_secs(10)).await;
+        assert_eq!(life.client.history_page("w", request).await.unwrap(), told.unwrap(), "as for who comes late");
+        assert_eq!(reads(), before + 1);
     });
 }
 
