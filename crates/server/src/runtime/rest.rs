@@ -137,6 +137,8 @@ fn spawn(task: impl Future<Output = ()> + Send + 'static) {
 mod tests {
     use std::sync::mpsc;
 
+    use storage::{LogEntry, MemoryDisk, WalConfig};
+
     use super::*;
 
     /// Only for a test that fails.
@@ -218,6 +220,39 @@ mod tests {
         });
         let fired = has_fired.recv_timeout(PATIENCE);
         runtime.shutdown_background();
+        assert_eq!(fired, Ok(()));
+    }
+
+    /// A completion runs where its sync has run, and holds the thread as that would.
+    #[test]
+    fn tasks_and_timers_go_on_while_the_worker_that_helps_hangs() {
+        let workers = Workers::new(Limits { parks_min: 0, sync_max: Duration::MAX, ..ANY_BUSY });
+        let wal = Wal::open(Arc::new(MemoryDisk::new()), WalConfig::default()).unwrap();
+        let writer = wal.spawn_writer_thread().unwrap().thread().id();
+        workers.help(&wal);
+        let runtime = runtime(&workers, 2);
+        let (mut index, mut hanging) = (0, None);
+        until(|| {
+            until_resting(&runtime, &workers, 1);
+            index += 1;
+            let ((end, ended), (tell, told)) = (mpsc::channel::<()>(), mpsc::channel());
+            let done = Box::new(move |_| {
+                let is_helper = thread::current().id() != writer;
+                let _ = (tell.send(is_helper), is_helper.then(|| ended.recv()));
+            });
+            let log = wal.group(1);
+            runtime.spawn(async move { log.append(vec![LogEntry { index, payload: "entry".into() }], done) });
+            hanging = told.recv_timeout(PATIENCE).unwrap().then_some(end);
+            hanging.is_some()
+        });
+        let (fired, has_fired) = mpsc::channel();
+        runtime.spawn(async move {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+            fired.send(())
+        });
+        let fired = has_fired.recv_timeout(PATIENCE);
+        drop(hanging);
+        wal.shutdown();
         assert_eq!(fired, Ok(()));
     }
 
