@@ -22,7 +22,7 @@ use tokio::task::{JoinError, JoinSet};
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-use crate::shard::{self, Answer, Ask, Budget, Context, Input, Link, QueryQueue};
+use crate::shard::{self, Answer, Ask, Budget, Context, Input, Link, QueryQueue, TimeSlots};
 use crate::{Config, ConfigError, error};
 
 /// How long a request waits for a leader that is about to be ready, before the router asks
@@ -46,6 +46,7 @@ pub struct Service {
 struct Common {
     config: Config,
     budget: Arc<Budget>,
+    time_slots: Arc<TimeSlots>,
     kv: Arc<dyn Kv>,
     router: Router,
     namespaces: Namespaces,
@@ -93,7 +94,7 @@ impl Service {
             router: router.clone(),
             namespaces: namespaces.clone(),
         };
-        let common = Common { config, budget, kv, router, namespaces, clock, entropy };
+        let common = Common { config, budget, time_slots: Arc::default(), kv, router, namespaces, clock, entropy };
         let (stop, handle) = (CancellationToken::new(), Handle { inner: Arc::new(inner) });
         let mut service = Self { hosted, common, new: Vec::new(), stop, handle };
         service.follow();
@@ -141,13 +142,14 @@ impl Service {
             if shards.iter().any(|known| known.group.is(&group)) {
                 continue;
             }
-            let Common { config, budget, kv, router, namespaces, clock, entropy } = &self.common;
+            let Common { config, budget, time_slots, kv, router, namespaces, clock, entropy } = &self.common;
             let context = Context {
                 shard,
                 cells,
                 group: group.clone(),
                 config: config.clone(),
                 budget: Arc::clone(budget),
+                time_slots: Arc::clone(time_slots),
                 kv: Arc::clone(kv),
                 router: router.clone(),
                 namespaces: namespaces.clone(),

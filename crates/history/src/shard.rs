@@ -40,6 +40,7 @@ mod reset;
 mod reset_to;
 mod schedules;
 mod start;
+mod sweep;
 mod timers;
 mod update;
 mod update_with_start;
@@ -63,6 +64,7 @@ use cache::Cache;
 pub(crate) use history::empty_page;
 pub(crate) use input::{Answer, Ask, Input, Progress, QueryDispatch, QueryOutcome, QueryQueue, UpdateWait};
 use leader::{Ended, Leader, Stop};
+pub(crate) use sweep::TimeSlots;
 
 use crate::Config;
 
@@ -78,6 +80,7 @@ pub(crate) struct Context {
     pub(crate) group: Group,
     pub(crate) config: Config,
     pub(crate) budget: Arc<Budget>,
+    pub(crate) time_slots: Arc<TimeSlots>,
     pub(crate) kv: Arc<dyn Kv>,
     pub(crate) router: Router,
     pub(crate) namespaces: Namespaces,

@@ -41,6 +41,7 @@ use super::pace::Pace;
 use super::query::BufferedQuery;
 use super::readers::Readers;
 use super::reclaim::Reclaim;
+use super::sweep::Sweep;
 use super::timers::{TimerError, Timers};
 use super::update::{UpdateNews, Updates};
 use super::waiting::{Aim, Search};
@@ -143,6 +144,7 @@ pub(super) struct Leader {
     pace: Pace,
     /// Nothing is evaluated until then, unless a timer is due.
     paused_until: Option<Instant>,
+    pub(super) sweep: Sweep,
     commits: FuturesOrdered<Commit>,
     barriers: FuturesUnordered<Barrier>,
     /// Answers that show only committed state.
@@ -193,6 +195,7 @@ impl Leader {
             in_flight: VecDeque::new(),
             pace: Pace::new(Instant::now()),
             paused_until: None,
+            sweep: Sweep::default(),
             commits: FuturesOrdered::new(),
             barriers: FuturesUnordered::new(),
             ready: Vec::new(),
@@ -418,13 +421,12 @@ impl Leader {
         }
         if with_chores {
             let now = self.read_clock();
-            has_more |= self.timers.scan_slice(&*self.context.kv, now)?;
+            has_more |= self.timers.scan_slice(Lane::Timer, &*self.context.kv, now)?;
             has_more |= self.scan_pending()?;
             has_more |= self.fire_due(Lane::Timer)?;
-            has_more |= self.remove_due(now)?;
+            self.sweep(now)?;
             has_more |= self.refill_errands()?;
             self.send_errands()?;
-            has_more |= self.reclaim()?;
             has_more |= self.archive()?;
             self.evict();
         }
@@ -633,7 +635,10 @@ impl Leader {
         if let Some(until) = self.paused_until {
             return instant(self.timers.next_timer()).min(until);
         }
-        let timer = instant(self.timers.next_wake());
+        let timer = match self.sweep.slot {
+            Some(slot) => instant(self.timers.next_timer()).min(slot),
+            None => instant(self.timers.next_wake()),
+        };
         let skipped = Some(self.patient_until).filter(|_| self.search.has_skipped_some() && self.search.is_idle());
         let retries = [self.dispatch.next_retry(), self.errands.next_retry(), self.archival.next_retry(), skipped];
         retries.into_iter().flatten().fold(timer, Instant::min)

@@ -80,9 +80,9 @@ impl Timers {
         self.retention.applied(applied_seq);
     }
 
-    /// Reads a slice of the rows that come near, those of timers first. Says whether there is more.
-    pub(super) fn scan_slice(&mut self, kv: &dyn Kv, now: Timestamp) -> Result<bool, TimerError> {
-        Ok(self.timer.scan_slice(kv, now)? || self.retention.scan_slice(kv, now)?)
+    /// Reads a slice of the rows that come near. Says whether there is more.
+    pub(super) fn scan_slice(&mut self, lane: Lane, kv: &dyn Kv, now: Timestamp) -> Result<bool, TimerError> {
+        self.window(lane).scan_slice(kv, now)
     }
 
     /// The first wake-up of the lane that is due. Soft ones are timers.

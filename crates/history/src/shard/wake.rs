@@ -86,14 +86,6 @@ impl Leader {
         if is_retained { Lane::Retention } else { Lane::Timer }
     }
 
-    /// A node that is older than its retention removes a run for each that comes. They go with what is written anyway.
-    pub(super) fn remove_due(&mut self, now: Timestamp) -> Result<bool, Stop> {
-        if self.building.is_empty() && now < self.timers.next_removal() {
-            return Ok(false);
-        }
-        self.fire_due(Lane::Retention)
-    }
-
     /// Handles a bounded number of due wake-ups. Says whether there may be more.
     pub(super) fn fire_due(&mut self, lane: Lane) -> Result<bool, Stop> {
         for _ in 0..self.context.config.timers_per_turn_max {
