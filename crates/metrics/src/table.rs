@@ -162,6 +162,8 @@ table! {
         VISIBILITY_PERSISTENCE_LATENCY: Timer = "visibility_persistence_latency" [operation] SECONDS;
         /// One write with its sync: `log` with each commit, `state` with each checkpoint.
         STORE_FSYNC_SECONDS: Timer = "perpetuo_store_fsync_seconds" [kind] FINE;
+        /// Reads that were not in the page cache, so that a shard or a list had to wait for the device.
+        STORE_COLD_READ_SECONDS: Timer = "perpetuo_store_cold_read_seconds" [] FINE;
         /// Bytes that were written to the log.
         STORE_LOG_WRITTEN_BYTES: Counter = "perpetuo_store_log_written_bytes" [];
         /// What the data takes on the disk, by directory.

@@ -2,6 +2,7 @@
 //! durable only after [`DiskFile::sync_data`], and a new or removed name only after
 //! [`Disk::sync_dir`]. A simulated disk loses the rest at a power cut.
 
+mod cold;
 mod memory;
 
 use std::fs::{self, File, OpenOptions, TryLockError};
@@ -49,6 +50,8 @@ pub trait Disk: Volume {
 pub trait DiskFile: Send + Sync + 'static {
     /// Reads up to `buf.len()` bytes; short only at the end of the file.
     fn read_at(&self, offset: u64, buf: &mut [u8]) -> io::Result<usize>;
+    /// These bytes will be read soon: the device may begin now. Does not wait for it.
+    fn read_ahead(&self, offset: u64, len: u64);
     fn write_at(&self, offset: u64, data: &[u8]) -> io::Result<()>;
     /// Makes all earlier writes to this file durable.
     fn sync_data(&self) -> io::Result<()>;
@@ -84,6 +87,8 @@ impl RealDisk {
         if let Some(parent) = path.parent().filter(|parent| !parent.as_os_str().is_empty()) {
             File::open(parent)?.sync_all()?;
         }
+        // No wait is a number, too.
+        drop(metrics::STORE_COLD_READ_SECONDS.meter([]));
         Ok(Self { root: path.to_owned(), _lock: lock })
     }
 }
@@ -144,7 +149,7 @@ impl DiskFile for RealFile {
     fn read_at(&self, offset: u64, buf: &mut [u8]) -> io::Result<usize> {
         let mut done = 0;
         while done < buf.len() {
-            match self.file.read_at(&mut buf[done..], offset + done as u64) {
+            match cold::read_at(&self.file, offset + done as u64, &mut buf[done..]) {
                 Ok(0) => break,
                 Ok(read) => done += read,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
@@ -152,6 +157,10 @@ impl DiskFile for RealFile {
             }
         }
         Ok(done)
+    }
+
+    fn read_ahead(&self, offset: u64, len: u64) {
+        cold::read_ahead(&self.file, offset, len);
     }
 
     fn write_at(&self, offset: u64, data: &[u8]) -> io::Result<()> {

@@ -183,11 +183,22 @@ const EMFILE: i32 = 24;
 
 pub type Pairs = Vec<(Bytes, Bytes)>;
 
+/// What will be read soon.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Ahead<'a> {
+    /// By [`Kv::get`].
+    Row(&'a [u8]),
+    /// By a scan that begins at this key, and stays within its prefix if it has one.
+    From(&'a [u8]),
+}
+
 /// An ordered store with atomic batches. Writes are durable only after [`Kv::checkpoint`].
 pub trait Kv: Send + Sync + 'static {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, KvError>;
     /// Each page is a point in time; two pages in a row are not, a snapshot is.
     fn scan(&self, scan: &Scan) -> Result<Pairs, KvError>;
+    /// Has the device begin what a read would wait for. No answer depends on it.
+    fn read_ahead(&self, ahead: Ahead<'_>);
     /// # Panics
     /// When a key is empty or longer than [`KEY_BYTES_MAX`].
     fn write(&self, batch: Batch) -> Result<(), KvError>;

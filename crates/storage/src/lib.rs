@@ -13,8 +13,8 @@ mod wal;
 
 pub use disk::{Disk, DiskFile, MemoryDisk, OpenMode, RealDisk};
 pub use kv::{
-    Batch, Engine, KEY_BYTES_MAX, Kv, KvError, KvSnapshot, LsmConfig, LsmKv, MemoryKv, Op, Pairs, PrefixExtractor,
-    Scan, WatchedKv, behind_prefix, open_kv,
+    Ahead, Batch, Engine, KEY_BYTES_MAX, Kv, KvError, KvSnapshot, LsmConfig, LsmKv, MemoryKv, Op, Pairs,
+    PrefixExtractor, Scan, WatchedKv, behind_prefix, open_kv,
 };
 pub use pair::{PairError, StoreId, checkpoint_pair, open_pair};
 pub use space::{Directory, DiskReserve, ReserveError, Space, SpaceLevel, Volume};

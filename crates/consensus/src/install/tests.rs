@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use storage::{Kv, KvError, KvSnapshot, MemoryKv};
+use storage::{Ahead, Kv, KvError, KvSnapshot, MemoryKv};
 
 use super::*;
 use crate::types::{Membership, StoredMembership, log_id};
@@ -32,6 +32,8 @@ impl Kv for Dying {
     fn scan(&self, scan: &Scan) -> Result<Pairs, KvError> {
         self.kv.scan(scan)
     }
+
+    fn read_ahead(&self, _: Ahead<'_>) {}
 
     fn write(&self, batch: Batch) -> Result<(), KvError> {
         self.step()?;

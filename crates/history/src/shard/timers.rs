@@ -16,6 +16,8 @@ use crate::table::timer::{Lane, WakeUp};
 /// Removals get a commit of their own when so many are due, or when there was none for so long.
 const REMOVALS_WORTH_A_COMMIT: usize = 16;
 const REMOVAL_PATIENCE: Duration = Duration::from_millis(500);
+/// The device is asked for the rows of a run so many wake-ups before its turn: a whole batch of removals.
+const WAKE_UPS_AHEAD: usize = 64;
 
 /// A wake-up whose time has come.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -95,6 +97,14 @@ impl Timers {
             self.last_removal = now;
         }
         Some(Due { at, run, row: Some(lane.at(at)) })
+    }
+
+    /// Asked after each [`Timers::pop_due`], it names each run once, a while before its turn.
+    pub(super) fn run_ahead(&self, lane: Lane) -> Option<&RunKey> {
+        match lane {
+            Lane::Timer => self.timer.run_at(WAKE_UPS_AHEAD),
+            Lane::Retention => self.retention.run_at(WAKE_UPS_AHEAD),
+        }
     }
 
     /// When there is something to do in either lane.

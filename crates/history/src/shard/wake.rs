@@ -7,13 +7,14 @@ use bytes::Bytes;
 use cluster::Feature;
 use execution::workflow::{Command, State};
 use execution::{batch, schedule};
+use storage::Ahead;
 
 use super::count;
 use super::leader::{Fault, Leader, Stop};
 use super::timers::Due;
 use crate::run::{Kind, RunKey};
 use crate::table::timer::{self, Lane, WakeUp};
-use crate::table::{event, pending};
+use crate::table::{current, event, pending, state};
 
 impl Leader {
     /// Sees to it that the run is woken in time. An early wake-up may stay, it only costs
@@ -98,6 +99,7 @@ impl Leader {
             let Some(due) = self.timers.pop_due(lane, now) else { return Ok(false) };
             metrics::TASK_REQUESTS.add(["TimerActiveTask", count::TIMER], 1);
             metrics::TASK_LATENCY_QUEUE.record(["TimerActiveTask", count::TIMER], now.since(due.at));
+            self.read_ahead(lane);
             self.begin();
             match self.fire(&due, now) {
                 Ok(()) => {}
@@ -109,6 +111,20 @@ impl Leader {
             }
         }
         Ok(true)
+    }
+
+    /// What has slept for long is in old files. Each read of those would stop the shard, if they do not fit into the memory.
+    fn read_ahead(&self, lane: Lane) {
+        let is_unloaded = |run: &&RunKey| run.kind() == Kind::Workflow && !self.cache.contains(run);
+        let Some(run) = self.timers.run_ahead(lane).filter(is_unloaded) else { return };
+        let kv = &self.context.kv;
+        if lane == Lane::Retention {
+            kv.read_ahead(Ahead::Row(&current::key(&run.workflow)));
+        }
+        if lane == Lane::Timer || self.is_archived(run) {
+            kv.read_ahead(Ahead::From(&state::prefix(run)));
+            kv.read_ahead(Ahead::From(&event::prefix(run)));
+        }
     }
 
     /// Does what is due for the run, and arms its next wake-up.

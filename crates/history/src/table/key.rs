@@ -113,7 +113,12 @@ pub(crate) fn run_prefix(table: Table, run: &RunKey) -> Vec<u8> {
 
 /// For the store: rows that are read together. They are the state or the history of one run, all that a schedule or a
 /// batch job has, or what is to be done in one cell. A new leader looks for that in every cell, and old files have next to none.
-pub const PREFIXES: PrefixExtractor = PrefixExtractor { name: "executions-2", prefix_of };
+pub const PREFIXES: PrefixExtractor = PrefixExtractor { name: "executions-2", prefix_of, is_read_alone };
+
+/// Retention reads a CURRENT row for each run that it removes, and each pass over wake-ups a few in every cell and file.
+fn is_read_alone(key: &[u8]) -> bool {
+    [Table::Current, Table::Timer, Table::Retention].into_iter().any(|table| split(key, table).is_some())
+}
 
 fn prefix_of(key: &[u8]) -> Option<&[u8]> {
     /// How many ids belong to the prefix.

@@ -2,7 +2,7 @@
 
 use base::{Cell, CellRange};
 use bytes::Bytes;
-use storage::{Kv, KvError, Pairs, Scan};
+use storage::{Ahead, Kv, KvError, Pairs, Scan};
 
 /// Cells looked at in one slice; most have nothing. No read goes further: what was deleted and not yet compacted away
 /// costs as much to pass over as what is there.
@@ -13,12 +13,14 @@ const READS_PER_SLICE: usize = 32;
 const READS_PER_SLICE_UNHURRIED: usize = 4;
 /// After so many without rows, one behind the other, the store is asked where the next row of any table is.
 const EMPTY_CELLS_USUAL: usize = 8;
+/// The device is asked for a cell so many cells before its turn.
+const CELLS_AHEAD: u16 = 8;
 /// Rows returned by one slice.
 pub(crate) const ROWS_PER_SLICE: usize = 256;
 
 pub(crate) struct CellScan {
+    cells: CellRange,
     next_cell: u16,
-    end_cell: u16,
     /// Where to go on in `next_cell`.
     start: Option<Bytes>,
     /// Cells without rows just before `next_cell`, up to `empty_max`.
@@ -30,8 +32,14 @@ pub(crate) struct CellScan {
 
 impl CellScan {
     pub(crate) fn new(cells: CellRange) -> Self {
-        let CellRange { start: next_cell, end: end_cell } = cells;
-        Self { next_cell, end_cell, start: None, empty: 0, empty_max: EMPTY_CELLS_USUAL, reads_max: READS_PER_SLICE }
+        Self {
+            cells,
+            next_cell: cells.start,
+            start: None,
+            empty: 0,
+            empty_max: EMPTY_CELLS_USUAL,
+            reads_max: READS_PER_SLICE,
+        }
     }
 
     pub(crate) fn unhurried(cells: CellRange) -> Self {
@@ -39,7 +47,7 @@ impl CellScan {
     }
 
     pub(crate) fn is_done(&self) -> bool {
-        self.next_cell >= self.end_cell
+        self.next_cell >= self.cells.end
     }
 
     /// For [`return_to`](Self::return_to) of another scan: where this one is.
@@ -56,7 +64,11 @@ impl CellScan {
 
     /// The next rows. `range` gives the keys of a cell: from, and up to but without.
     pub(crate) fn slice(&mut self, kv: &dyn Kv, range: impl Fn(Cell) -> (Vec<u8>, Vec<u8>)) -> Result<Pairs, KvError> {
-        self.slice_of_some(kv, |cell| Ok(Some(range(cell))))
+        let cells = self.cells;
+        self.slice_of_some(kv, |cell| {
+            cells_ahead(cell, cells).for_each(|later| kv.read_ahead(Ahead::From(&range(later).0)));
+            Ok(Some(range(cell)))
+        })
     }
 
     /// The same for who knows of some cells that they have nothing: without a range they are not read.
@@ -65,7 +77,7 @@ impl CellScan {
         kv: &dyn Kv,
         mut range: impl FnMut(Cell) -> Result<Option<(Vec<u8>, Vec<u8>)>, E>,
     ) -> Result<Pairs, E> {
-        let slice_end = self.end_cell.min(self.next_cell.saturating_add(CELLS_PER_SLICE));
+        let slice_end = self.cells.end.min(self.next_cell.saturating_add(CELLS_PER_SLICE));
         let (mut rows, mut reads) = (Pairs::new(), 0);
         while self.next_cell < slice_end && reads < self.reads_max {
             if self.empty == self.empty_max {
@@ -96,6 +108,13 @@ impl CellScan {
         }
         Ok(rows)
     }
+}
+
+/// Those of `cells` that the device is asked for when it is this one's turn.
+pub(crate) fn cells_ahead(cell: Cell, cells: CellRange) -> impl Iterator<Item = Cell> {
+    let last = cell.index() + CELLS_AHEAD;
+    let first = if cell.index() == cells.start { cells.start } else { last };
+    (first..cells.end.min(last + 1)).filter_map(Cell::new)
 }
 
 /// The next cell that has rows in any table, or `end`: in a small store, few have.
@@ -147,6 +166,8 @@ mod tests {
             self.widest.fetch_max(cell_of(end) - cell_of(start), Ordering::Relaxed);
             self.kv.scan(scan)
         }
+
+        fn read_ahead(&self, _: Ahead<'_>) {}
 
         fn write(&self, batch: Batch) -> Result<(), KvError> {
             self.kv.write(batch)

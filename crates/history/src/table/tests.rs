@@ -77,6 +77,14 @@ proptest! {
     }
 
     #[test]
+    fn only_what_retention_and_timers_read_gets_small_blocks(run in run()) {
+        let wake_up = |lane: Lane| timer::key(lane.at(base::Timestamp::ZERO), &run);
+        let [timer, removal] = [Lane::Timer, Lane::Retention].map(wake_up);
+        let keys = [current::key(&run.workflow), timer, removal, state::prefix(&run), event::key(&run, 1)];
+        prop_assert_eq!(keys.map(|key| (key::PREFIXES.is_read_alone)(&key)), [true, true, true, false, false]);
+    }
+
+    #[test]
     fn an_id_comes_back(id in id()) {
         let mut buffer = Vec::new();
         key::put_id(&mut buffer, &id);

@@ -1,11 +1,12 @@
 //! Big workflows on a shard: what a request costs does not depend on the history before it.
 //! Bytes that reach the store and looks at stored events are counted, not time.
 
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use storage::{Batch, Kv, KvError, KvSnapshot, MemoryKv, Op, Pairs, Scan};
+use storage::{Ahead, Batch, Kv, KvError, KvSnapshot, MemoryKv, Op, Pairs, Scan};
 
 use crate::world::World;
 
@@ -14,9 +15,9 @@ const WINDOW: usize = 100;
 /// What ids, counters and times may grow by, in one request.
 const GROWTH_BYTES_MAX: usize = 64;
 /// In the third byte of a key.
-const CURRENT_TABLE: u8 = 1;
-const STATE_TABLE: u8 = 2;
-const HISTORY_TABLE: u8 = 3;
+pub(crate) const CURRENT_TABLE: u8 = 1;
+pub(crate) const STATE_TABLE: u8 = 2;
+pub(crate) const HISTORY_TABLE: u8 = 3;
 pub(crate) const TIMER_TABLE: u8 = 4;
 pub(crate) const PENDING_TABLE: u8 = 5;
 pub(crate) const RETENTION_TABLE: u8 = 10;
@@ -31,6 +32,10 @@ pub(crate) struct Counts {
     event_reads: AtomicUsize,
     pub(crate) timer_reads: AtomicUsize,
     pub(crate) pending_reads: AtomicUsize,
+    /// The keys that were read ahead.
+    pub(crate) announced: Mutex<BTreeSet<Vec<u8>>>,
+    /// By table: reads that did not begin with one of those.
+    pub(crate) unannounced_reads: Mutex<BTreeMap<u8, usize>>,
 }
 
 /// Counts what goes through.
@@ -43,7 +48,14 @@ impl CountingKv {
     fn note_read(&self, key: &[u8]) {
         // Keys of executions begin with their cell; others may have any byte in that place.
         let is_execution = key.first_chunk().is_some_and(|cell| u16::from_be_bytes(*cell) < base::CELLS);
-        match key.get(2).filter(|_| is_execution) {
+        let table = key.get(2).filter(|_| is_execution);
+        let announced = self.counts.announced.lock().unwrap();
+        if let Some(table) = table
+            && announced.range(..=key.to_vec()).next_back().is_none_or(|ahead| !key.starts_with(ahead))
+        {
+            *self.counts.unannounced_reads.lock().unwrap().entry(*table).or_default() += 1;
+        }
+        match table {
             Some(&CURRENT_TABLE) => self.counts.current_reads.fetch_add(1, Ordering::Relaxed),
             Some(&STATE_TABLE) => self.counts.state_reads.fetch_add(1, Ordering::Relaxed),
             Some(&HISTORY_TABLE) => self.counts.event_reads.fetch_add(1, Ordering::Relaxed),
@@ -65,6 +77,12 @@ impl Kv for CountingKv {
             self.note_read(key);
         }
         self.inner.scan(scan)
+    }
+
+    fn read_ahead(&self, (Ahead::Row(key) | Ahead::From(key)): Ahead<'_>) {
+        // The wake-ups of a cell lie side by side: the first read brings what the second needs.
+        let is_of_cell = matches!(key[2], TIMER_TABLE | RETENTION_TABLE);
+        self.counts.announced.lock().unwrap().insert(if is_of_cell { &key[..3] } else { key }.to_vec());
     }
 
     fn write(&self, batch: Batch) -> Result<(), KvError> {

@@ -13,6 +13,7 @@ mod batches;
 mod big;
 mod bound;
 mod children;
+mod cold;
 mod costs;
 mod crash;
 mod crowds;

@@ -366,6 +366,12 @@ fn storage() -> Dashboard {
             )],
         ),
         lines(
+            "Reads that wait for the device",
+            "none",
+            "How many at a time, on average. Each holds up one shard or list: more memory for the page cache, or a faster disk, helps.",
+            &[("{{instance}}", "rate(perpetuo_store_cold_read_seconds_sum{job=~\"$job\"}[$rate])")],
+        ),
+        lines(
             "Looks at a workflow that had to read the store",
             "percentunit",
             "",

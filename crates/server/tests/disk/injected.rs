@@ -10,7 +10,7 @@ use bytes::Bytes;
 use http::HeaderMap;
 use prost::Message as _;
 use server::assembly::{self, Options, Running, Seams, Writer};
-use storage::{Batch, Kv, KvError, KvSnapshot, MemoryDisk, MemoryKv, Pairs, Scan, WalConfig};
+use storage::{Ahead, Batch, Kv, KvError, KvSnapshot, MemoryDisk, MemoryKv, Pairs, Scan, WalConfig};
 use temporalio_protos::temporal::api::common::v1::{WorkflowExecution, WorkflowType};
 use temporalio_protos::temporal::api::taskqueue::v1::TaskQueue;
 use temporalio_protos::temporal::api::workflowservice::v1::{
@@ -70,6 +70,10 @@ impl Kv for FaultyKv {
         self.check_for(Fails::Read)?;
         self.check_for(Fails::ReadForNow)?;
         self.kv.scan(scan)
+    }
+
+    fn read_ahead(&self, ahead: Ahead<'_>) {
+        self.kv.read_ahead(ahead);
     }
 
     fn write(&self, batch: Batch) -> Result<(), KvError> {

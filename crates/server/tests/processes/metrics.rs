@@ -30,7 +30,7 @@ use crate::process;
 use crate::start_dev::{Server, start};
 
 /// What only a cluster, certificates or trouble can move; `e2e/python/ops/monitoring.py` has those. Archives are in
-/// `e2e/python/archive.py`.
+/// `e2e/python/archive.py`, cold reads in `crates/storage/tests/suite/disk.rs`.
 const ELSEWHERE: &[&str] = &[
     "archiver_archive_target_latency",
     "cache_miss",
@@ -43,6 +43,7 @@ const ELSEWHERE: &[&str] = &[
     "perpetuo_shard_failover_seconds",
     "perpetuo_shards_unavailable",
     "perpetuo_shards_under_replicated",
+    "perpetuo_store_cold_read_seconds",
     "persistence_errors",
     "service_errors_resource_exhausted",
     "shard_closed_count",

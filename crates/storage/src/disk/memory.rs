@@ -40,12 +40,21 @@ struct Inner {
     /// Handles opened before a power cut are dead: their process is.
     power_cuts: u64,
     faults: Faults,
-    reads: u64,
+    reads: Reads,
+    /// Files and offsets that were read ahead, and not read since.
+    announced: BTreeSet<(u64, u64)>,
     writes: u64,
     syncs: u64,
     /// How long all files together may be.
     capacity: Option<u64>,
     sync_latency: Duration,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Reads {
+    all: u64,
+    bytes: u64,
+    unannounced: u64,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -147,7 +156,18 @@ impl MemoryDisk {
 
     #[must_use]
     pub fn reads(&self) -> u64 {
-        self.lock().reads
+        self.lock().reads.all
+    }
+
+    #[must_use]
+    pub fn read_bytes(&self) -> u64 {
+        self.lock().reads.bytes
+    }
+
+    /// Those that no [`DiskFile::read_ahead`] has gone before.
+    #[must_use]
+    pub fn unannounced_reads(&self) -> u64 {
+        self.lock().reads.unannounced
     }
 
     #[must_use]
@@ -344,8 +364,14 @@ impl MemoryFile {
 impl DiskFile for MemoryFile {
     fn read_at(&self, offset: u64, buf: &mut [u8]) -> io::Result<usize> {
         let mut inner = self.lock()?;
-        inner.reads += 1;
+        inner.reads.all += 1;
+        inner.reads.bytes += buf.len() as u64;
+        inner.reads.unannounced += u64::from(!inner.announced.remove(&(self.id, offset)));
         Ok(inner.file(self.id)?.current.read(offset, buf))
+    }
+
+    fn read_ahead(&self, offset: u64, _: u64) {
+        self.disk.lock().announced.insert((self.id, offset));
     }
 
     fn write_at(&self, offset: u64, data: &[u8]) -> io::Result<()> {

@@ -40,7 +40,7 @@ use self::layer::{Found, Layer, Merge, Way, join_ranges};
 use self::manifest::Manifest;
 use self::memtable::Memtable;
 pub use self::prefix::PrefixExtractor;
-use super::{Batch, Kv, KvError, KvSnapshot, Op, Pairs, Scan};
+use super::{Ahead, Batch, Kv, KvError, KvSnapshot, Op, Pairs, Scan};
 use crate::disk::Disk;
 
 /// How the engine uses memory and threads.
@@ -62,7 +62,6 @@ impl Default for LsmConfig {
     }
 }
 
-const BLOCK_BYTES_USUAL: usize = 32 << 10;
 /// Each snapshot may add one; more would make reads slow.
 const SEALED_MAX: usize = 16;
 /// What a deleted range hides at least, for want of knowing.
@@ -151,11 +150,14 @@ impl Kv for LsmKv {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, KvError> {
         let version = {
             let state = self.shared.read();
-            match state.active.find(key) {
-                Found::Value(value) => return Ok(Some(Bytes::copy_from_slice(value))),
-                Found::Deleted => return Ok(None),
-                Found::Nothing => Arc::clone(&state.version),
+            if let Some((_, value)) = state.active.rows().get(key) {
+                return Ok(value.map(Bytes::copy_from_slice));
             }
+            // In this order: most keys that are asked for are new, and retention leaves a deleted range for each run.
+            if !state.version.may_hold(key, KeyHash::of(key)) || state.active.hides(key) {
+                return Ok(None);
+            }
+            Arc::clone(&state.version)
         };
         version.get(key)
     }
@@ -174,6 +176,18 @@ impl Kv for LsmKv {
                 return Ok(pairs);
             }
             (rows_max, bytes_max) = (rows_max.saturating_mul(8), bytes_max.saturating_mul(8));
+        }
+    }
+
+    fn read_ahead(&self, ahead: Ahead<'_>) {
+        let version = Arc::clone(&self.shared.read().version);
+        let files = version.files.iter();
+        match ahead {
+            Ahead::Row(key) => {
+                let hash = KeyHash::of(key);
+                files.filter(|file| file.may_hold(hash)).for_each(|file| file.read_ahead(key));
+            }
+            Ahead::From(key) => version.files_with(version.prefixes.of_key(key)).for_each(|file| file.read_ahead(key)),
         }
     }
 
@@ -335,8 +349,11 @@ impl Version {
     /// Those that may say anything of keys with the prefix; all without one.
     fn layers(&self, prefix: Option<KeyHash>) -> impl Iterator<Item = Layer<'_>> {
         let sealed = self.sealed.iter().map(|table| Layer::Memory(table));
-        let files = self.files.iter().filter(move |file| prefix.is_none() || file.may_touch(prefix));
-        sealed.chain(files.map(|file| Layer::File(file)))
+        sealed.chain(self.files_with(prefix).map(Layer::File))
+    }
+
+    fn files_with(&self, prefix: Option<KeyHash>) -> impl Iterator<Item = &SortedFile> {
+        self.files.iter().map(Arc::as_ref).filter(move |file| prefix.is_none() || file.may_touch(prefix))
     }
 }
 
@@ -362,7 +379,7 @@ impl Shared {
         for name in names.iter().filter(|name| number_of(name).is_some_and(|number| !numbers.contains(&number))) {
             disk.remove(name).map_err(io)?;
         }
-        let blocks = config.cache_bytes as usize / BLOCK_BYTES_USUAL;
+        let blocks = config.cache_bytes as usize / block::BLOCK_BYTES;
         let cache = Arc::new(BlockCache::with_weighter(blocks, config.cache_bytes, BlockWeight));
         let files = numbers
             .iter()

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 use rpds::RedBlackTreeMapSync;
 
-use super::{Batch, Kv, KvError, KvSnapshot, Op, Pairs, Scan};
+use super::{Ahead, Batch, Kv, KvError, KvSnapshot, Op, Pairs, Scan};
 
 /// The most states since the last checkpoint that a power cut can fall back to.
 const STATES_MAX: usize = 4096;
@@ -74,6 +74,8 @@ impl Kv for MemoryKv {
         let map = self.lock().current.clone();
         Ok(scan_map(&map, scan))
     }
+
+    fn read_ahead(&self, _: Ahead<'_>) {}
 
     fn write(&self, batch: Batch) -> Result<(), KvError> {
         batch.check_keys();

@@ -25,7 +25,7 @@ use ::sled::{Db, IVec, Tree};
 use bytes::Bytes;
 
 use super::resolve::{Writes, resolve};
-use super::{Batch, Kv, KvError, KvSnapshot, Pairs, Scan};
+use super::{Ahead, Batch, Kv, KvError, KvSnapshot, Pairs, Scan};
 
 const TREE: &str = "state";
 /// Name of the file, and in sled's default tree the key, of the checkpoint's number.
@@ -103,6 +103,8 @@ impl Kv for SledKv {
         let _page = self.shared.pause_writers();
         self.shared.scan_tree(scan, &Writes::new())
     }
+
+    fn read_ahead(&self, _: Ahead<'_>) {}
 
     fn write(&self, batch: Batch) -> Result<(), KvError> {
         let shared = &self.shared;

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::{Batch, Kv, KvError, KvSnapshot, Pairs, Scan};
+use super::{Ahead, Batch, Kv, KvError, KvSnapshot, Pairs, Scan};
 
 /// Any [`Kv`] under watch. Cheap to clone.
 #[derive(Clone)]
@@ -76,6 +76,10 @@ impl Kv for WatchedKv {
 
     fn scan(&self, scan: &Scan) -> Result<Pairs, KvError> {
         seen(&self.failure, false, timed("Scan", || self.kv.scan(scan)))
+    }
+
+    fn read_ahead(&self, ahead: Ahead<'_>) {
+        self.kv.read_ahead(ahead);
     }
 
     fn write(&self, batch: Batch) -> Result<(), KvError> {

@@ -189,3 +189,31 @@ fn what_is_never_synced_is_written_back_in_the_end() {
     let bytes = content(&disk, "a");
     assert!(bytes.iter().all(|byte| *byte == bytes[0]) && bytes[0] > 50, "{}", bytes[0]);
 }
+
+#[test]
+#[cfg(target_os = "linux")]
+fn what_is_not_in_the_page_cache_is_waited_for_and_counted() {
+    use rustix::fs::{Advice, fadvise};
+    use rustix::io::{Errno, ReadWriteFlags, preadv2};
+
+    let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let disk = Arc::new(RealDisk::open(directory.path()).unwrap());
+    let bytes = Random::new(1).bytes(3_000_000);
+    let file = disk.open("a", OpenMode::CreateNew).unwrap();
+    bytes.chunks(4096).zip(0..).for_each(|(page, at)| file.write_at(at * 4096, page).unwrap());
+    file.sync_data().unwrap();
+    let same = std::fs::File::open(directory.path().join("a")).unwrap();
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).build().unwrap();
+    let mut can_tell = false;
+    for cached in [3_000_000, 1 << 20, 0] {
+        fadvise(&same, cached, None, Advice::DontNeed).unwrap();
+        let last = preadv2(&same, &mut [std::io::IoSliceMut::new(&mut [0])], 2_999_999, ReadWriteFlags::NOWAIT);
+        can_tell |= last == Err(Errno::AGAIN);
+        file.read_ahead(2_000_000, 5000);
+        let disk = Arc::clone(&disk);
+        assert!(runtime.block_on(runtime.spawn(async move { content(&*disk, "a") })).unwrap() == bytes, "{cached}");
+    }
+    let page = metrics::render_those(|name| name == "perpetuo_store_cold_read_seconds");
+    let waits = page.lines().find_map(|line| line.strip_prefix("perpetuo_store_cold_read_seconds_count "));
+    assert!(waits.unwrap() != "0" || !can_tell, "{page}");
+}

@@ -15,6 +15,7 @@ pub(crate) const PREFIXES: PrefixExtractor = PrefixExtractor {
         [b'k', ..] => key.get(..5),
         _ => key.get(..2),
     },
+    is_read_alone: |key| key.last().is_some_and(|byte| byte % 8 == 0),
 };
 
 /// A store that can be closed and opened again.

@@ -2,13 +2,20 @@
 
 use std::sync::Arc;
 
-use storage::{Batch, Kv, LsmConfig, LsmKv, MemoryDisk, PrefixExtractor, Scan};
+use storage::{Ahead, Batch, Kv, LsmConfig, LsmKv, MemoryDisk, PrefixExtractor, Scan};
+
+use crate::random::Random;
 
 /// Too few to be merged.
 const FILES: u8 = 7;
 const OWNERS: u8 = 10 * FILES;
-const OWNER: PrefixExtractor =
-    PrefixExtractor { name: "owner", prefix_of: |key| key.get(..2).filter(|prefix| prefix[0] == b'r') };
+const OWNER: PrefixExtractor = PrefixExtractor {
+    name: "owner",
+    prefix_of: |key| key.get(..2).filter(|prefix| prefix[0] == b'r'),
+    is_read_alone: |key| key.get(2) == Some(&ALONE),
+};
+/// In the third byte of a key.
+const ALONE: u8 = 100;
 
 /// Without a cache.
 fn open(disk: &MemoryDisk, prefixes: PrefixExtractor) -> LsmKv {
@@ -68,6 +75,57 @@ fn what_others_have_deleted_is_not_read_to_find_that_a_key_is_new() {
     let before = disk.reads();
     assert_eq!((kv.get(b"s").unwrap(), kv.get(&[b'r', 255, 0]).unwrap()), (None, None));
     assert_eq!(disk.reads(), before);
+}
+
+#[test]
+fn nor_what_was_deleted_beside_it() {
+    let disk = filled(OWNER);
+    let kv = open(&disk, OWNER);
+    let before = disk.reads();
+    assert_eq!((kv.get(&[b'r', 0, 9]).unwrap(), kv.get(&[b'r', OWNERS, 0]).unwrap()), (None, None));
+    assert_eq!(disk.reads(), before);
+}
+
+#[test]
+fn a_row_that_is_read_alone_brings_few_others_along() {
+    const ROWS: u8 = 200;
+    let disk = MemoryDisk::new();
+    let kv = open(&disk, OWNER);
+    let mut random = Random::new(1);
+    let keys = |owner| (0..ROWS).map(move |row| vec![b'r', owner, row]);
+    flush(&kv, |batch| (0..10).flat_map(keys).for_each(|key| batch.put(key, random.bytes(400))));
+    let bytes_for = |row| {
+        let before = disk.read_bytes();
+        assert!((0..10).all(|owner| kv.get(&[b'r', owner, row]).unwrap().is_some()));
+        (disk.read_bytes() - before) / 10
+    };
+    assert!(bytes_for(ALONE) < 5 << 10, "{}", bytes_for(ALONE));
+    assert!(bytes_for(ALONE + 20) > 30 << 10, "the others stay together, for compression");
+}
+
+#[test]
+fn what_is_read_ahead_is_what_is_read_then() {
+    let disk = filled(OWNER);
+    let kv = open(&disk, OWNER);
+    let (before, unannounced) = (disk.reads(), disk.unannounced_reads());
+    for owner in 0..OWNERS {
+        kv.read_ahead(Ahead::Row(&[b'r', owner, 1]));
+        assert!(kv.get(&[b'r', owner, 1]).unwrap().is_some());
+        kv.read_ahead(Ahead::From(&[b'r', owner]));
+        assert_eq!(rows_of(&kv, owner), 3);
+    }
+    assert_eq!((disk.reads() - before, disk.unannounced_reads()), (2 * u64::from(OWNERS), unannounced));
+
+    // Without a prefix every file may have something.
+    kv.read_ahead(Ahead::From(b"a"));
+    assert_eq!(kv.scan(&Scan::prefix(b"a".to_vec(), 1)).unwrap(), []);
+    assert_eq!(disk.unannounced_reads(), unannounced);
+
+    // With one the others are left alone.
+    kv.read_ahead(Ahead::Row(&[b'r', 0, 1]));
+    kv.read_ahead(Ahead::From(&[b'r', 0]));
+    assert_eq!(rows_of(&kv, 1), 3);
+    assert_eq!(disk.unannounced_reads(), unannounced + 1);
 }
 
 #[test]

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use storage::{Batch, Kv, KvError, KvSnapshot, Op, Pairs, Scan};
+use storage::{Ahead, Batch, Kv, KvError, KvSnapshot, Op, Pairs, Scan};
 
 use super::Index;
 use super::shelf::Shelf;
@@ -36,6 +36,10 @@ impl Kv for IndexedKv {
 
     fn scan(&self, scan: &Scan) -> Result<Pairs, KvError> {
         self.kv.scan(scan)
+    }
+
+    fn read_ahead(&self, ahead: Ahead<'_>) {
+        self.kv.read_ahead(ahead);
     }
 
     /// What is written at the same time is of different replicas, and so of different keys.

@@ -10,12 +10,12 @@ use std::mem;
 use std::time::Duration;
 
 use base::{Cell, CellRange, Planted, Timestamp};
-use storage::{Kv, Scan};
+use storage::{Ahead, Kv, Scan};
 
 use super::TimerError;
 use super::quiet::Quiet;
 use crate::run::RunKey;
-use crate::table::scan::CellScan;
+use crate::table::scan::{CellScan, cells_ahead};
 use crate::table::timer::{self, Lane, WakeUp};
 
 struct Pass {
@@ -94,6 +94,9 @@ impl Window {
         let (lane, target) = (self.lane, pass.target);
         let end = target + Duration::from_nanos(1);
         let rows = pass.scan.slice_of_some::<TimerError>(kv, |cell| {
+            for later in cells_ahead(cell, self.cells).filter(|later| self.quiet.until(*later) <= target) {
+                kv.read_ahead(Ahead::From(&timer::bound(later, lane.at(self.quiet.until(later)))));
+            }
             // Not from the cell's beginning: all that has fired since the last merge of files lies there, deleted.
             let from = self.quiet.until(cell);
             if from > target {
@@ -128,6 +131,11 @@ impl Window {
     /// When the wake-up is due that has so many before it; never, if it is not near.
     pub(super) fn due_at(&self, before: usize) -> Timestamp {
         self.near.iter().nth(before).map_or(Timestamp::MAX, |(at, _)| *at)
+    }
+
+    /// Whose wake-up has so many before it, if that is near.
+    pub(super) fn run_at(&self, before: usize) -> Option<&RunKey> {
+        self.near.iter().nth(before).map(|(_, run)| run)
     }
 
     /// Never, while there is no room for what it would find.

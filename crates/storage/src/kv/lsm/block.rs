@@ -5,12 +5,17 @@
 //! on disk: crc32c of the rest u32 | length of the rows u32 | the rows, by LZ4
 //! ```
 
-use std::ops::Bound;
+use std::ops::{Bound, Range};
+
+/// Before compression. Rows of neighbours are much alike, so that big blocks pay.
+pub(super) const BLOCK_BYTES: usize = 32 << 10;
+/// Of a block with a row that is read alone: all the rest is unpacked for nothing.
+pub(super) const SMALL_BLOCK_BYTES: usize = 4 << 10;
 
 const HEADER_BYTES: usize = 8;
 const VARINT_BYTES_MAX: usize = 10;
-/// Of a block; to grow there step by step would be a twelfth of reading it.
-const ROWS_USUAL: usize = 256;
+/// To grow to the rows of a block step by step would be a twelfth of reading it.
+const ROW_BYTES_USUAL: usize = 96;
 /// Stands for the value of a deletion.
 const DELETED: u32 = u32::MAX;
 
@@ -85,12 +90,14 @@ impl Block {
     }
 }
 
-/// Adds a row to the rows of a block.
-pub(super) fn push_row(raw: &mut Vec<u8>, key: &[u8], value: Option<&[u8]>) {
+/// Adds a row to the rows of a block, and says where its key is among them.
+pub(super) fn push_row(raw: &mut Vec<u8>, key: &[u8], value: Option<&[u8]>) -> Range<usize> {
     push_varint(raw, key.len() as u64);
     push_varint(raw, value.map_or(0, |value| value.len() as u64 + 1));
+    let at = raw.len();
     raw.extend_from_slice(key);
     raw.extend_from_slice(value.unwrap_or_default());
+    at..at + key.len()
 }
 
 /// Appends the block of these rows to `out`, as it is to be on disk.
@@ -106,7 +113,7 @@ pub(super) fn close(raw: &[u8], out: &mut Vec<u8>) {
 }
 
 fn places(raw: &[u8]) -> Option<Vec<Place>> {
-    let mut rows = Vec::with_capacity(ROWS_USUAL);
+    let mut rows = Vec::with_capacity(raw.len().min(2 * BLOCK_BYTES) / ROW_BYTES_USUAL);
     let mut at = 0;
     while at < raw.len() {
         let key_len = usize::try_from(read_varint(raw, &mut at)?).ok()?;

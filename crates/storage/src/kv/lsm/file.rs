@@ -7,13 +7,13 @@
 //! The index (where each block begins, and a filter of the keys) and the prefix filter stay in memory.
 
 use std::io;
-use std::ops::Bound;
+use std::ops::{Bound, Range};
 use std::sync::Arc;
 
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
 
-use super::block::{self, Block};
+use super::block::{self, BLOCK_BYTES, Block, SMALL_BLOCK_BYTES};
 use super::fences::{Fence, Fences, separator};
 use super::filter::{Filter, KeyHash};
 use super::key::Row;
@@ -24,8 +24,6 @@ use crate::kv::KeyRange;
 
 const MAGIC: &[u8; 8] = b"PRPTSST1";
 const FOOTER_BYTES: usize = 32;
-/// Before compression. Rows of neighbours are much alike, so that big blocks pay.
-const BLOCK_BYTES: usize = 32 << 10;
 const WRITE_BYTES: usize = 256 << 10;
 /// Written between two syncs: a device that takes much at once lets the log wait.
 const UNSYNCED_BYTES_MAX: u64 = 1 << 20;
@@ -151,6 +149,15 @@ impl SortedFile {
         };
         let bytes = u128::from(offset(end).saturating_sub(offset(start)));
         u64::try_from(u128::from(self.facts.rows) * bytes / u128::from(self.facts.bytes.max(1))).unwrap_or(u64::MAX)
+    }
+
+    /// The block at which a read from this key on begins.
+    pub(super) fn read_ahead(&self, key: &[u8]) {
+        if let Some(fence) = self.rows.get(self.rows.of(key).unwrap_or(0))
+            && !self.cache.contains_key(&(self.number, fence.offset))
+        {
+            self.file.read_ahead(fence.offset, fence.len.into());
+        }
     }
 
     /// Calls `take` with what the file says of the key.
@@ -344,8 +351,9 @@ pub(super) struct Writer {
     /// The rows of the block that is being filled, and where it begins.
     raw: Vec<u8>,
     from: Box<[u8]>,
-    /// The last key of the block before.
-    last: Vec<u8>,
+    /// Where its last key is.
+    last: Range<usize>,
+    is_small: bool,
     rows: Fences,
     /// Once there is a deleted range, no row follows.
     ranges: Option<Fences>,
@@ -374,7 +382,8 @@ impl Writer {
             synced: 0,
             raw: Vec::new(),
             from: Box::default(),
-            last: Vec::new(),
+            last: 0..0,
+            is_small: false,
             rows: Fences::default(),
             ranges: None,
             filter: Filter::new(rows_max),
@@ -387,18 +396,19 @@ impl Writer {
 
     /// Keys ascend. `None` hides what older files hold.
     pub(super) fn add(&mut self, key: &[u8], hash: KeyHash, value: Option<&[u8]>) -> io::Result<()> {
-        if self.raw.is_empty() {
-            self.from = separator(&self.last, key).into();
+        let is_alone = (self.extractor.is_read_alone)(key);
+        let bytes_max = if is_alone || self.is_small { SMALL_BLOCK_BYTES } else { BLOCK_BYTES };
+        if self.raw.is_empty() || self.raw.len() >= bytes_max {
+            let from = separator(&self.raw[self.last.clone()], key).into();
+            self.end_block()?;
+            (self.from, self.is_small) = (from, false);
         }
+        self.is_small |= is_alone;
         self.hashes.push(hash);
         self.prefixes.add_row(self.extractor.of_key(key));
         self.facts.rows += 1;
-        block::push_row(&mut self.raw, key, value);
-        if self.raw.len() < BLOCK_BYTES {
-            return Ok(());
-        }
-        key.clone_into(&mut self.last);
-        self.end_block()
+        self.last = block::push_row(&mut self.raw, key, value);
+        Ok(())
     }
 
     /// After all rows, ascending: hides what older files hold in `start <= key < end`.

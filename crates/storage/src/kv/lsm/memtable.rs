@@ -90,9 +90,14 @@ impl Memtable {
     pub(super) fn find(&self, key: &[u8]) -> Found<'_> {
         match self.rows.get(key) {
             Some((_, value)) => value.map_or(Found::Deleted, Found::Value),
-            None if self.range_before(key).is_some_and(|(_, end)| key < end) => Found::Deleted,
+            None if self.hides(key) => Found::Deleted,
             None => Found::Nothing,
         }
+    }
+
+    /// Whether the key is in a deleted range.
+    pub(super) fn hides(&self, key: &[u8]) -> bool {
+        self.range_before(key).is_some_and(|(_, end)| key < end)
     }
 
     /// The last deleted range that does not begin behind the key.

@@ -14,18 +14,20 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::filter::{Filter, KeyHash};
 use crate::kv::{KeyRange, behind_prefix};
 
-/// Tells which rows belong together.
+/// Tells which rows belong together, and which are read without any other.
 #[derive(Clone, Copy, Debug)]
 pub struct PrefixExtractor {
     /// Files remember it, and their filters count only for the same. Other answers need another name.
     pub name: &'static str,
     /// The beginning of a key, if it is of such rows. All bytes that begin so must have the same answer.
     pub prefix_of: fn(&[u8]) -> Option<&[u8]>,
+    /// Whether the row is often read when it is old, with few others or none. It gets a small block; no answer depends on that.
+    pub is_read_alone: fn(&[u8]) -> bool,
 }
 
 impl PrefixExtractor {
     /// No rows belong together.
-    pub const NONE: Self = Self { name: "", prefix_of: |_| None };
+    pub const NONE: Self = Self { name: "", prefix_of: |_| None, is_read_alone: |_| false };
 
     pub(super) fn of_key(self, key: &[u8]) -> Option<KeyHash> {
         (self.prefix_of)(key).map(KeyHash::of)
@@ -139,7 +141,8 @@ mod tests {
 
     use super::*;
 
-    const TWO: PrefixExtractor = PrefixExtractor { name: "two", prefix_of: |key| key.get(..2) };
+    const TWO: PrefixExtractor =
+        PrefixExtractor { name: "two", prefix_of: |key| key.get(..2), ..PrefixExtractor::NONE };
 
     #[test]
     fn a_range_has_a_prefix_only_if_all_its_keys_have() {
