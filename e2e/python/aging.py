@@ -33,6 +33,7 @@ FEW = 20_000
 MANY = 200_000
 # Enough workflows to be of all shards.
 PROBES = 64
+DAY_SECONDS = 86_400
 
 
 def exactly(count: int, scenario: str, in_flight: int = 400) -> list[str]:
@@ -45,6 +46,14 @@ def left_open(count: int) -> list[str]:
 
 def histories(count: int) -> list[str]:
     return ["--scenario", "histories", "-c", "50", "--workflows", str(count), *NAME, *WINDOW]
+
+
+def clock_put_forward(seconds: float) -> list[str]:
+    """The environment of a server for which it is so much later."""
+    # The program `faketime` would stand between us and the server. It knows where its library is.
+    library = subprocess.run(["faketime", "-m", "now", "printenv", "LD_PRELOAD"], stdout=subprocess.PIPE, text=True, check=True).stdout.strip()
+    # The threads of the allocator never sleep by a false clock.
+    return [f"LD_PRELOAD={library}", f"FAKETIME=+{seconds:.0f}", "FAKETIME_DONT_FAKE_MONOTONIC=1", "_RJEM_MALLOC_CONF=background_thread:false"]
 
 
 class Full(DevServer):
@@ -114,8 +123,11 @@ class Full(DevServer):
         begun = time.monotonic()
         self.kill()
         self.start()
-        self.bench([*exactly(PROBES, "activities", PROBES), "--verify-max", "0"])
+        self.probe()
         return time.monotonic() - begun
+
+    def probe(self) -> None:
+        self.bench([*exactly(PROBES, "activities", PROBES), "--verify-max", "0"])
 
     def executions(self) -> int:
         answer = urllib.request.urlopen(f"http://127.0.0.1:{self.http}/api/v1/namespaces/default/workflow-count")
@@ -135,8 +147,7 @@ class Full(DevServer):
 
 
 def closed(node: Full, count: int) -> None:
-    # The program `faketime` would stand between us and the server. It knows where its library is.
-    library = subprocess.run(["faketime", "-m", "now", "printenv", "LD_PRELOAD"], stdout=subprocess.PIPE, text=True, check=True).stdout.strip()
+    later = clock_put_forward(100 * DAY_SECONDS)
     small = [on_new_node(node.binary, exactly(5_000, "activities"))["server_resident_bytes"] / 1e6 for _ in range(node.pairs)]
     print(f"5,000 closed: {median(small):.0f} MB resident ({min(small):.0f} to {max(small):.0f})", flush=True)
     title = f"{count:,} closed"
@@ -144,8 +155,7 @@ def closed(node: Full, count: int) -> None:
     node.work_beside_new(title)
     node.beside_new(f"{title}, histories", histories(count), [*exactly(FEW // 4, "activities"), *NAME], histories(FEW // 4))
     begun = time.monotonic()
-    # The threads of the allocator never sleep by a false clock.
-    took = node.restart(f"LD_PRELOAD={library}", "FAKETIME=+100d", "FAKETIME_DONT_FAKE_MONOTONIC=1", "_RJEM_MALLOC_CONF=background_thread:false")
+    took = node.restart(*later)
     print(f"all past retention: from a kill to workflows done {took:.1f} s", flush=True)
     node.tell_timers("all past retention")
     counts = node.until_removed()

@@ -31,6 +31,8 @@ pub(crate) enum Part {
     Closed,
     /// A node that is older than its retention, and removes as many workflows as come.
     Steady,
+    /// A store that is larger than the memory.
+    Cold,
     /// One node of three returns to a cluster that has stored much.
     Outage,
     /// A million tasks in one queue.
@@ -70,6 +72,10 @@ pub(crate) fn bench(parts: &[Part], pairs: u32, binary: Option<PathBuf>) -> Resu
                 ("aging.py", Some("closed".into()))
             }
             Part::Steady => ("steady.py", None),
+            Part::Cold => {
+                shell::need("faketime", "--version", &["faketime"])?;
+                ("cold.py", None)
+            }
             Part::Outage => ("outage.py", None),
             Part::Backlog => ("aging.py", Some("backlog".into())),
             Part::Open => ("aging.py", Some("open".into())),
