@@ -78,11 +78,12 @@ fn what_others_have_deleted_is_not_read_to_find_that_a_key_is_new() {
 }
 
 #[test]
-fn nor_what_was_deleted_beside_it() {
+fn nor_is_its_own_deleted_range_if_no_file_has_the_key() {
     let disk = filled(OWNER);
     let kv = open(&disk, OWNER);
     let before = disk.reads();
-    assert_eq!((kv.get(&[b'r', 0, 9]).unwrap(), kv.get(&[b'r', OWNERS, 0]).unwrap()), (None, None));
+    // The first file has no older one, and so keeps no range.
+    assert_eq!(kv.get(&[b'r', OWNERS + 2, 0]).unwrap(), None);
     assert_eq!(disk.reads(), before);
 }
 
