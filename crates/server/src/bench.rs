@@ -32,7 +32,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use crate::output;
-use load::Load;
+use load::{Load, Starts};
 use meter::{Meter, Stop};
 pub(crate) use options::Options;
 use process::Usage;
@@ -125,6 +125,9 @@ struct Args {
     /// Leave workflows of `start` open instead of terminating them.
     #[arg(long)]
     leave_open: bool,
+    /// Workflows of `start` sleep for so long before they get their first task.
+    #[arg(long, value_parser = duration)]
+    start_delay: Option<Duration>,
     /// Processes of the server whose CPU time and memory are measured.
     #[arg(long, value_delimiter = ',')]
     server_pid: Vec<u32>,
@@ -176,9 +179,9 @@ async fn measure(args: &Args, plan: Plan, remote: Arc<Remote>, meter: Arc<Meter>
     if plan.has_worker() {
         worker.spawn(&mut workers, args.pollers());
     }
-    let ballast = scenario::ballast(args.input_bytes as usize);
+    let starts = Starts { ballast: scenario::ballast(args.input_bytes as usize), delay: args.start_delay };
     let targets = Targets::new(args.signals_per_workflow, args.signalled_at_once);
-    let load = Load::new(Arc::clone(&remote), Arc::clone(&meter), plan, args.timeout, targets, ballast);
+    let load = Load::new(Arc::clone(&remote), Arc::clone(&meter), plan, args.timeout, targets, starts);
     let load = Arc::new(load);
     let over = CancellationToken::new();
     let driving = async {

@@ -116,7 +116,7 @@ enum Command {
     /// Three nodes, an order, and the death of a leader in the middle of it.
     Demo(demo::Args),
     /// Load a server over the public API and measure it.
-    Bench(bench::Options),
+    Bench(Box<bench::Options>),
     /// Print what a shell needs to complete these commands.
     #[command(after_help = "Example:\n  perpetuo completion bash > /etc/bash_completion.d/perpetuo")]
     Completion {
@@ -325,7 +325,7 @@ pub(crate) fn main() -> ExitCode {
             Command::Shard(Shard::Of(args)) => operators::of(args).await,
             Command::Top(args) => operators::top(args).await,
             Command::Demo(args) => demo::run(args).await,
-            Command::Bench(args) => bench::run(args).await,
+            Command::Bench(args) => bench::run(*args).await,
             Command::Completion { shell } => completion(shell),
             Command::Man { dir } => manual(&dir),
         }

@@ -37,8 +37,14 @@ pub(super) struct Load {
     failed: Mutex<BTreeSet<u64>>,
     terminated: AtomicU64,
     verdict: Mutex<Verdict>,
-    /// Goes with the input of each workflow.
-    ballast: Option<Payload>,
+    starts: Starts,
+}
+
+/// What each workflow is started with.
+pub(super) struct Starts {
+    /// Goes with its input.
+    pub(super) ballast: Option<Payload>,
+    pub(super) delay: Option<Duration>,
 }
 
 impl Load {
@@ -48,10 +54,10 @@ impl Load {
         plan: Plan,
         timeout: Duration,
         targets: Targets,
-        ballast: Option<Payload>,
+        starts: Starts,
     ) -> Self {
         Self {
-            ballast,
+            starts,
             remote,
             meter,
             plan,
@@ -140,8 +146,9 @@ impl Load {
 
     pub(super) async fn start(&self, workflow: u64, deadline: Instant) -> Result<(), Status> {
         let mut input = payloads(seed(workflow));
-        input.payloads.extend(self.ballast.clone());
-        let request = StartWorkflowExecutionRequest { input: Some(input), ..Default::default() };
+        input.payloads.extend(self.starts.ballast.clone());
+        let workflow_start_delay = self.starts.delay.and_then(|delay| delay.try_into().ok());
+        let request = StartWorkflowExecutionRequest { input: Some(input), workflow_start_delay, ..Default::default() };
         self.remote.start(workflow, request, deadline).await
     }
 
