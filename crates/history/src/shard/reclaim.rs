@@ -97,6 +97,10 @@ impl Leader {
         let bytes_before = self.building.bytes;
         self.begin();
         for (key, _) in rows {
+            if self.building.deletions >= self.context.config.deletions_per_batch_max {
+                pass.scan.return_to(key);
+                break;
+            }
             let Some(run) = visible::decode(&key) else { return Err(Stop::Corrupt("a key of the VISIBLE table")) };
             match self.remove_run(&run) {
                 Ok(()) => {}
