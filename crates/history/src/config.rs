@@ -31,7 +31,8 @@ pub struct Config {
     pub timer_window: Duration,
     /// Of the node: timers in memory, and as many ends of retention times; the window shrinks when there are more.
     pub timers_max: usize,
-    /// Wake-ups of each lane that are handled before the requests get their turn.
+    /// Wake-ups of each lane that are handled before the requests get their turn; after more requests than that, as many
+    /// timers as requests. In a flood this sets how long each step of a request waits, and the share of a busy node that timers get.
     pub timers_per_turn_max: usize,
     /// Of the node: tasks that wait in memory for matching; more are found again by a scan.
     pub dispatch_tasks_max: usize,
@@ -51,7 +52,9 @@ pub struct Config {
     pub errands_max: usize,
     /// Errands under way at once.
     pub errands_in_flight_max: usize,
-    /// How long one try of an errand may take.
+    /// For each thread of the node: errands of all its shards that are sent at once. Requests wait behind those.
+    pub errand_places: usize,
+    /// How long one try of an errand may take, once it has a place.
     pub errand_timeout: Duration,
     /// Before the second try of an errand; doubles with each further one.
     pub errand_retry_min: Duration,
@@ -96,7 +99,7 @@ impl Default for Config {
             cache_history_bytes_max: 64 << 10,
             timer_window: Duration::from_secs(60),
             timers_max: 400_000,
-            timers_per_turn_max: 256,
+            timers_per_turn_max: 128,
             dispatch_tasks_max: 100_000,
             offer_tasks_max: 256,
             offer_timeout: Duration::from_secs(5),
@@ -105,6 +108,7 @@ impl Default for Config {
             partition_check: Duration::from_secs(5),
             errands_max: 100_000,
             errands_in_flight_max: 64,
+            errand_places: 32,
             errand_timeout: Duration::from_secs(5),
             errand_retry_min: Duration::from_millis(50),
             errand_retry_max: Duration::from_secs(10),
@@ -166,6 +170,7 @@ impl Config {
             ("offer_tasks_max", self.offer_tasks_max),
             ("errands_max", self.errands_max),
             ("errands_in_flight_max", self.errands_in_flight_max),
+            ("errand_places", self.errand_places),
             ("history_page_events_max", self.history_page_events_max),
             ("history_page_bytes_max", self.history_page_bytes_max),
             ("deletions_per_batch_max", self.deletions_per_batch_max),

@@ -22,7 +22,7 @@ use tokio::task::{JoinError, JoinSet};
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-use crate::shard::{self, Answer, Ask, Budget, Context, Input, Link, QueryQueue, TimeSlots};
+use crate::shard::{self, Answer, Ask, Budget, Context, Gates, Input, Link, QueryQueue};
 use crate::{Config, ConfigError, error};
 
 /// How long a request waits for a leader that is about to be ready, before the router asks
@@ -46,7 +46,7 @@ pub struct Service {
 struct Common {
     config: Config,
     budget: Arc<Budget>,
-    time_slots: Arc<TimeSlots>,
+    gates: Arc<Gates>,
     kv: Arc<dyn Kv>,
     router: Router,
     namespaces: Namespaces,
@@ -86,7 +86,7 @@ impl Service {
         entropy: Arc<dyn Entropy>,
     ) -> Result<Self, ConfigError> {
         config.validate()?;
-        let budget = Budget::new(&config);
+        let (budget, gates) = (Budget::new(&config), Arc::new(Gates::new(&config)));
         let config = config.per_shard(hosted.shards_of_cluster());
         let inner = Inner {
             shards: RwLock::default(),
@@ -94,7 +94,7 @@ impl Service {
             router: router.clone(),
             namespaces: namespaces.clone(),
         };
-        let common = Common { config, budget, time_slots: Arc::default(), kv, router, namespaces, clock, entropy };
+        let common = Common { config, budget, gates, kv, router, namespaces, clock, entropy };
         let (stop, handle) = (CancellationToken::new(), Handle { inner: Arc::new(inner) });
         let mut service = Self { hosted, common, new: Vec::new(), stop, handle };
         service.follow();
@@ -142,14 +142,14 @@ impl Service {
             if shards.iter().any(|known| known.group.is(&group)) {
                 continue;
             }
-            let Common { config, budget, time_slots, kv, router, namespaces, clock, entropy } = &self.common;
+            let Common { config, budget, gates, kv, router, namespaces, clock, entropy } = &self.common;
             let context = Context {
                 shard,
                 cells,
                 group: group.clone(),
                 config: config.clone(),
                 budget: Arc::clone(budget),
-                time_slots: Arc::clone(time_slots),
+                gates: Arc::clone(gates),
                 kv: Arc::clone(kv),
                 router: router.clone(),
                 namespaces: namespaces.clone(),

@@ -22,7 +22,9 @@ mod describe;
 mod dispatch;
 mod draft;
 mod errands;
+mod flood;
 mod fused;
+mod gates;
 mod history;
 mod input;
 mod kinds;
@@ -61,10 +63,10 @@ use tokio_util::sync::CancellationToken;
 
 pub(crate) use cache::Budget;
 use cache::Cache;
+pub(crate) use gates::Gates;
 pub(crate) use history::empty_page;
 pub(crate) use input::{Answer, Ask, Input, Progress, QueryDispatch, QueryOutcome, QueryQueue, UpdateWait};
 use leader::{Ended, Leader, Stop};
-pub(crate) use sweep::TimeSlots;
 
 use crate::Config;
 
@@ -80,7 +82,7 @@ pub(crate) struct Context {
     pub(crate) group: Group,
     pub(crate) config: Config,
     pub(crate) budget: Arc<Budget>,
-    pub(crate) time_slots: Arc<TimeSlots>,
+    pub(crate) gates: Arc<Gates>,
     pub(crate) kv: Arc<dyn Kv>,
     pub(crate) router: Router,
     pub(crate) namespaces: Namespaces,

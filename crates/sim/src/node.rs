@@ -179,6 +179,10 @@ fn configure(options: &mut Options, seed: u64) {
         options.history.cache_cold_runs_max = 0;
         options.history.cache_bytes_max = 32 << 10;
     }
+    // Each timer is a flood, and errands wait for each other.
+    if seed % 4 == 1 {
+        (options.history.timers_per_turn_max, options.history.errand_places) = (1, 1);
+    }
 }
 
 /// Once asked to: others take over what the node leads, its clients go elsewhere, its data is closed.

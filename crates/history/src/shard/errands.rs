@@ -6,12 +6,14 @@
 //!                        ├──────pause───────┘
 //!                        └──── scan of PENDING rows ◀── too many to keep, new leader
 //! ```
-//! One errand per initiating event is under way at a time. What is sent is read from the
-//! run's state when it is sent; an errand that is not wanted any more is dropped then.
+//! One errand per initiating event is under way at a time. What is sent is read from the run's state when it sets out, and an
+//! errand that is not wanted any more is dropped then. It may have to wait for a place of the node after that.
 
 mod refill;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::pin::pin;
+use std::sync::Arc;
 
 use api::Error;
 use api::internal::{HistoryRequest, HistoryResponse, VisibilityRequest, history_request};
@@ -156,7 +158,7 @@ impl Errands {
         if repeated { &mut self.repeated } else { &mut self.new }
     }
 
-    /// Whose turn it is. Repetitions have half of the places at most: each may wait for seconds at a shard that is away.
+    /// Whose turn it is. Repetitions are half of those under way at most: each may wait for seconds at a shard that is away.
     fn next(&mut self, in_flight_max: usize) -> Option<Lane> {
         if self.new.under_way + self.repeated.under_way >= in_flight_max {
             return None;
@@ -305,9 +307,10 @@ impl Leader {
         let namespace = self.context.namespaces.by_id(&namespace_id);
         let namespace = namespace.map(|namespace| namespace.name.clone()).unwrap_or_default();
         self.errands.sent(&lane);
-        let (router, deadline) = (self.context.router.clone(), Instant::now() + self.context.config.errand_timeout);
-        self.errands.tries.push(Box::pin(async move {
+        let (router, patience) = (self.context.router.clone(), self.context.config.errand_timeout);
+        let attempt = async move || {
             let started = Instant::now();
+            let deadline = started + patience;
             let answer = async {
                 match request {
                     Request::History(cell, request) => {
@@ -327,7 +330,9 @@ impl Leader {
             let answer = answer.ok().filter(|_| !Mishap::AnswerLost.strikes());
             let result = answer.unwrap_or(Err(Error::DeadlineExceeded));
             Tried { lane, errand, early, result }
-        }));
+        };
+        let gates = Arc::clone(&self.context.gates);
+        self.errands.tries.push(Box::pin(async move { gates.with_place(pin!(attempt())).await }));
     }
 
     pub(super) fn on_errand_tried(&mut self, tried: Tried) -> Result<(), Stop> {

@@ -33,6 +33,7 @@ use super::batch_jobs::Paces;
 use super::cache::Cache;
 use super::dispatch::Dispatch;
 use super::errands::{Errand, Errands, Origin};
+use super::flood::Flood;
 use super::input::{Answer, Input, ReplyTo};
 use super::kinds::Kept;
 use super::limits::NamespaceLimits;
@@ -47,7 +48,6 @@ use super::update::{UpdateNews, Updates};
 use super::waiting::{Aim, Search};
 use crate::error;
 use crate::run::RunKey;
-use crate::table::timer::Lane;
 
 /// The clock is looked at again at least this often, so that a jump of it is noticed.
 const SLEEP_MAX: std::time::Duration = std::time::Duration::from_secs(1);
@@ -223,6 +223,8 @@ impl Leader {
     ) -> Ended {
         let mut pulled = Vec::with_capacity(self.context.config.batch_inputs_max);
         let stop = self.turns(&mut inputs, &mut pulled, &mut tenure, shutdown).await;
+        // Nobody looks at them any more, and what follows may take long: they would keep their places from other shards.
+        self.errands.tries.clear();
         let next_seq = match stop {
             Stop::Notice => tokio::select! {
                 is_whole = self.put_in_order() => is_whole.then_some(self.next_seq),
@@ -328,11 +330,12 @@ impl Leader {
         // Between two pieces of chores the runtime gets to its sockets and timers. It counts tasks and not their time,
         // so that it would go on for hundreds of pieces. In a set the yield has its own waker: no commit cuts it short.
         let mut breather = FuturesUnordered::new();
+        let mut flood = Flood::default();
         loop {
-            self.end_pause();
+            self.end_pause(&flood);
             // Or a flood of due timers takes each place in the pipeline as it comes free, and no request gets one.
             let gives_way = pulled.is_empty() && !inputs.is_empty();
-            match self.turn(pulled, self.has_room() && !gives_way && breather.is_empty()) {
+            match self.turn(pulled, &mut flood, self.has_room() && !gives_way && breather.is_empty()) {
                 Ok(true) => breather.push(yield_now()),
                 Ok(false) => {}
                 Err(stop) => return stop,
@@ -342,10 +345,10 @@ impl Leader {
                 return Stop::Role;
             }
             let may_pull = self.has_room();
-            let may_search = may_pull && breather.is_empty();
+            let may_search = may_pull && breather.is_empty() && !flood.holds_tasks();
             let pull_max = self.context.config.batch_inputs_max;
             let awaited = self.search.awaited();
-            let wake = self.next_wake();
+            let wake = self.next_wake(&flood);
             tokio::select! {
                 biased;
                 Some(news) = news.next() => match news {
@@ -381,6 +384,7 @@ impl Leader {
                     }
                 }
                 Some(()) = breather.next(), if !breather.is_empty() => {}
+                Some(()) = flood.passed(), if flood.is_queued() => {}
                 _ = inputs.recv_many(pulled, pull_max), if may_pull => {
                     // Whoever else is ready to run may want to ask, too: what is written together costs less.
                     yield_now().await;
@@ -399,20 +403,25 @@ impl Leader {
         self.in_flight.len() < self.context.config.pipeline_depth && self.paused_until.is_none()
     }
 
-    fn end_pause(&mut self) {
-        self.paused_until
-            .take_if(|until| Instant::now() >= *until || self.timers.next_timer() <= self.context.clock.now());
+    fn end_pause(&mut self, flood: &Flood) {
+        let is_over = |until| Instant::now() >= until || self.next_timer(flood) <= self.context.clock.now();
+        self.paused_until = self.paused_until.filter(|until| !is_over(*until));
+    }
+
+    fn next_timer(&self, flood: &Flood) -> Timestamp {
+        if flood.holds_timers() { Timestamp::MAX } else { self.timers.next_timer() }
     }
 
     /// Everything that can be done now: requests, the last of `pulled` first, and a piece of the chores, which nobody
     /// has asked for. Says whether there is another piece.
-    fn turn(&mut self, pulled: &mut Vec<Input>, with_chores: bool) -> Result<bool, Stop> {
+    fn turn(&mut self, pulled: &mut Vec<Input>, flood: &mut Flood, with_chores: bool) -> Result<bool, Stop> {
         self.note_applied();
         self.verify().or_else(|fault| match fault {
             Fault::Stop(stop) => Err(stop),
             Fault::Caller(_) => Ok(()),
         })?;
         let mut has_more = false;
+        flood.requests += pulled.len();
         while let Some(input) = pulled.pop() {
             self.evaluate(input)?;
             if self.building.bytes >= self.context.config.batch_bytes_max {
@@ -421,9 +430,7 @@ impl Leader {
         }
         if with_chores {
             let now = self.read_clock();
-            has_more |= self.timers.scan_slice(Lane::Timer, &*self.context.kv, now)?;
-            has_more |= self.scan_pending()?;
-            has_more |= self.fire_due(Lane::Timer)?;
+            has_more |= self.search_and_fire(flood, now)?;
             self.sweep(now)?;
             has_more |= self.refill_errands()?;
             self.send_errands()?;
@@ -625,7 +632,7 @@ impl Leader {
         FreshIds { run_id: self.context.entropy.uuid_at(now).into(), jitter: self.context.entropy.next_u64() }
     }
 
-    fn next_wake(&self) -> Instant {
+    fn next_wake(&self, flood: &Flood) -> Instant {
         if self.in_flight.len() >= self.context.config.pipeline_depth {
             // Nothing is evaluated before a commit, which wakes the loop.
             return Instant::now() + SLEEP_MAX;
@@ -633,11 +640,11 @@ impl Leader {
         let now = self.context.clock.now();
         let instant = |time: Timestamp| Instant::now() + time.since(now).min(SLEEP_MAX);
         if let Some(until) = self.paused_until {
-            return instant(self.timers.next_timer()).min(until);
+            return instant(self.next_timer(flood)).min(until);
         }
         let timer = match self.sweep.slot {
-            Some(slot) => instant(self.timers.next_timer()).min(slot),
-            None => instant(self.timers.next_wake()),
+            Some(slot) => instant(self.next_timer(flood)).min(slot),
+            None => instant(self.next_timer(flood).min(self.timers.next_sweep())),
         };
         let skipped = Some(self.patient_until).filter(|_| self.search.has_skipped_some() && self.search.is_idle());
         let retries = [self.dispatch.next_retry(), self.errands.next_retry(), self.archival.next_retry(), skipped];

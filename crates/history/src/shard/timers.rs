@@ -107,9 +107,9 @@ impl Timers {
         }
     }
 
-    /// When there is something to do in either lane.
-    pub(super) fn next_wake(&self) -> Timestamp {
-        self.next_timer().min(self.next_removal()).min(self.retention.next_pass())
+    /// When there is something to do in the lane of retention.
+    pub(super) fn next_sweep(&self) -> Timestamp {
+        self.next_removal().min(self.retention.next_pass())
     }
 
     /// When a timer is due, or the next pass over their rows.

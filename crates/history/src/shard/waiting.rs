@@ -10,9 +10,11 @@ use tokio::time::Instant;
 
 pub(super) use self::search::{Aim, Round, Search};
 use super::errands::{Errand, Origin};
+use super::flood::Remains;
 use super::leader::{Fault, Leader, Stop};
 use crate::run::{Kind, RunKey};
 use crate::table::pending;
+use crate::table::scan::ROWS_PER_SLICE;
 
 /// Runs that one slice of the scan reads.
 pub(super) const LOADS_PER_SLICE: usize = 16;
@@ -62,22 +64,23 @@ impl Leader {
         }
     }
 
-    /// Offers the tasks of runs whose PENDING rows were read. Says whether there are more rows.
-    pub(super) fn scan_pending(&mut self) -> Result<bool, Stop> {
+    /// Offers the tasks of runs whose PENDING rows were read.
+    pub(super) fn scan_pending(&mut self) -> Result<Remains, Stop> {
         let is_applied = |index| self.unapplied.front().is_none_or(|(_, unapplied)| index < *unapplied);
         if self.search.awaited().is_some_and(is_applied) && self.search.begin() {
             self.dispatch.end(Round::Partial);
         }
-        let Some(rows) = self.search.slice(&*self.context.kv)? else { return Ok(false) };
+        let Some(rows) = self.search.slice(&*self.context.kv)? else { return Ok(Remains::Nothing) };
+        let remains = if rows.len() == ROWS_PER_SLICE { Remains::Flood } else { Remains::Cells };
         let mut loaded = 0;
         for (key, value) in rows {
             if !self.dispatch.is_refilling() && self.search.end_refill_at(&key) {
-                return Ok(false);
+                return Ok(Remains::Nothing);
             }
             if loaded == LOADS_PER_SLICE {
                 // Some runs are large, and other tasks of the node have to get their turn.
                 self.search.return_to(key);
-                return Ok(true);
+                return Ok(Remains::Flood);
             }
             let (run, found) = self.read_pending(&key, &value, &mut loaded)?;
             self.push_found_tasks(&run, &found.tasks);
@@ -89,7 +92,7 @@ impl Leader {
         if self.search.is_idle() {
             self.dispatch.found_all(self.search.has_skipped_some());
         }
-        Ok(self.search.is_under_way())
+        Ok(if self.search.is_under_way() { remains } else { Remains::Nothing })
     }
 
     /// What an execution with a PENDING row waits for. `loaded` counts those that had to be read.

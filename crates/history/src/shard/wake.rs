@@ -87,9 +87,9 @@ impl Leader {
         if is_retained { Lane::Retention } else { Lane::Timer }
     }
 
-    /// Handles a bounded number of due wake-ups. Says whether there may be more.
-    pub(super) fn fire_due(&mut self, lane: Lane) -> Result<bool, Stop> {
-        for _ in 0..self.context.config.timers_per_turn_max {
+    /// Handles up to so many due wake-ups. Says whether there may be more.
+    pub(super) fn fire_due(&mut self, lane: Lane, count_max: usize) -> Result<bool, Stop> {
+        for _ in 0..count_max {
             let is_full = self.building.bytes >= self.context.config.batch_bytes_max
                 || self.building.deletions >= self.context.config.deletions_per_batch_max;
             if is_full {

@@ -19,6 +19,7 @@ mod crash;
 mod crowds;
 mod dispatch;
 mod failover;
+mod floods;
 mod histories;
 mod pace;
 mod pages;

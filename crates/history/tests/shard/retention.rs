@@ -17,15 +17,15 @@ use crate::children::{start_child, until};
 use crate::client::{QUEUE, complete_workflow, hasty_activity, start_timer};
 use crate::world::{Life, World};
 
-const RETENTION: Duration = Duration::from_secs(600);
-const MARGIN: Duration = Duration::from_secs(60);
+pub(crate) const RETENTION: Duration = Duration::from_secs(600);
+pub(crate) const MARGIN: Duration = Duration::from_secs(60);
 
 /// Rows of history's tables, whoever they belong to.
 pub(crate) fn rows(life: &Life) -> usize {
     keys(life).len()
 }
 
-fn keys(life: &Life) -> Vec<Bytes> {
+pub(crate) fn keys(life: &Life) -> Vec<Bytes> {
     let all = life.kv.scan(&Scan::range(vec![0, 0], vec![0x10, 0], 100_000)).unwrap();
     all.into_iter().map(|(key, _)| key).collect()
 }
@@ -90,103 +90,6 @@ fn a_run_keeps_its_wake_up_between_two_steps_of_one_instant() {
         }
         assert!(rows(life) > 200, "some have not timed out yet");
         assert!(keys(life).iter().any(|key| key[2] == TIMER_TABLE), "or a new leader would not know");
-    });
-}
-
-#[test]
-fn requests_are_answered_while_a_flood_of_runs_is_removed() {
-    let mut world = World::new();
-    world.retention = RETENTION;
-    world.config.deletions_per_batch_max = 1;
-    world.live(async |life| {
-        let client = &life.client;
-        for number in 0..400 {
-            client.start(&format!("w{number}")).await;
-            client.terminate(&format!("w{number}")).await.unwrap();
-        }
-        let all = rows(life);
-        tokio::time::sleep(RETENTION - MARGIN / 4).await;
-        world.ahead_millis.store(60_000, Ordering::Relaxed);
-        // Each shard looks at the clock with its first request.
-        for number in 0..6 {
-            client.start(&format!("new-{number}")).await;
-        }
-        let left = rows(life);
-        assert!(all / 2 < left && left < all, "{left} of {all} rows are left");
-    });
-}
-
-/// A task that yields goes on when the runtime has looked at its sockets.
-#[test]
-fn sockets_are_looked_at_after_each_piece_of_a_flood() {
-    const RUNS: usize = 200;
-    let mut world = World::new();
-    world.config.timers_per_turn_max = 1;
-    world.config.verify_rows = false;
-    world.live(async |life| {
-        for number in 0..RUNS {
-            life.client.start(&format!("w{number}")).await;
-            let task = life.client.poll_workflow(QUEUE).await;
-            life.client.complete(&task, vec![start_timer("t", RETENTION)]).await.unwrap();
-        }
-    });
-    world.ahead_millis.store(3 * RETENTION.as_secs() * 1000, Ordering::Relaxed);
-    world.live(async |_| {
-        let read = || world.counts.state_reads.load(Ordering::Relaxed);
-        let mut pieces = Vec::new();
-        for _ in 0..10 * RUNS {
-            let before = read();
-            tokio::task::yield_now().await;
-            pieces.push(read() - before);
-        }
-        assert!(pieces.iter().sum::<usize>() > RUNS / 2, "the flood was not seen");
-        assert_eq!(pieces.iter().max(), Some(&2), "one for each shard");
-    });
-}
-
-/// Lives on when 400 runs have passed their retention at once, of which each piece removes one.
-fn in_a_flood(test: impl AsyncFnOnce(&Life)) {
-    let mut world = World::new();
-    world.retention = RETENTION;
-    world.config.deletions_per_batch_max = 1;
-    world.live(async |life| {
-        for number in 0..400 {
-            life.client.start(&format!("w{number}")).await;
-            life.client.terminate(&format!("w{number}")).await.unwrap();
-        }
-        tokio::time::sleep(RETENTION - MARGIN / 4).await;
-        world.ahead_millis.store(60_000, Ordering::Relaxed);
-        while closed_runs(life) > 350 {
-            tokio::time::sleep(Duration::from_millis(1)).await;
-        }
-        test(life).await;
-    });
-}
-
-fn closed_runs(life: &Life) -> usize {
-    keys(life).iter().filter(|key| key[2] == RETENTION_TABLE).count()
-}
-
-#[test]
-fn the_shards_of_a_node_take_turns_at_a_flood_of_removals() {
-    in_a_flood(async |life| {
-        let before = closed_runs(life);
-        tokio::time::sleep(Duration::from_millis(100)).await;
-        let removed = before - closed_runs(life);
-        assert!((98..=102).contains(&removed), "{removed}, in a hundred slots of two shards");
-    });
-}
-
-#[test]
-fn a_busy_shard_removes_as_many_as_it_adds_without_any_slot() {
-    const STARTS: usize = 50;
-    in_a_flood(async |life| {
-        let (before, began) = (closed_runs(life), tokio::time::Instant::now());
-        for number in 0..STARTS {
-            life.client.start(&format!("new-{number}")).await;
-        }
-        let (removed, took) = (before - closed_runs(life), began.elapsed());
-        assert!(took < Duration::from_millis(10) && removed >= STARTS - 2, "{removed} in {took:?}");
     });
 }
 

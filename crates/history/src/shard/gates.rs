@@ -1,0 +1,103 @@
+//! What keeps the chores of a node's shards from crowding out its requests.
+//!
+//! A request waits for the runtime at each of its steps, and there for all that is ready to run. Each shard bounds its own
+//! chores, but floods come to all shards at once: at midnight, or after an outage. So each kind of chore has a gate of the node.
+//! See `docs/rfd/0027-sweep.md` and `docs/rfd/0028-floods.md`.
+
+use std::pin::Pin;
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
+use tokio::task::yield_now;
+use tokio::time::{Instant, timeout};
+
+use crate::Config;
+
+/// A slot is so many times as long as its piece. Applying that, the index and merges take about twice as much again.
+const SLOT_FACTOR: u32 = 6;
+const SLOT_MIN: Duration = Duration::from_millis(1);
+/// A piece that would get more has waited, most likely for the device, and that takes nothing from other shards.
+const SLOT_MAX: Duration = Duration::from_millis(10);
+/// An errand that takes longer most likely waits for a node that is far or away, and gives its place to one that can be done.
+const PLACE_MAX: Duration = Duration::from_millis(50);
+
+pub(crate) struct Gates {
+    /// When the last time slot is that was given out.
+    last_slot: Mutex<Option<Instant>>,
+    turnstile: Semaphore,
+    places: Semaphore,
+}
+
+impl Gates {
+    /// `config` is that of the node.
+    pub(crate) fn new(config: &Config) -> Self {
+        let threads = Handle::try_current().map_or(1, |runtime| runtime.metrics().num_workers());
+        let places = Semaphore::new(config.errand_places.saturating_mul(threads).min(Semaphore::MAX_PERMITS));
+        Self { last_slot: Mutex::default(), turnstile: Semaphore::new(1), places }
+    }
+
+    /// For the sweep: when a shard may go on whose last piece `began` then, and has just ended. Never at once: the runtime has sockets to look at.
+    pub(super) fn next_slot(&self, began: Instant, now: Instant) -> Instant {
+        let mut last = self.last_slot.lock().unwrap_or_else(PoisonError::into_inner);
+        let from = last.map_or(now, |last| last.max(now));
+        *last.insert(from + ((now - began) * SLOT_FACTOR).clamp(SLOT_MIN, SLOT_MAX))
+    }
+
+    /// For timers and the search: lets one shard through each time that a thread has done all else it had to do, in the order in which they came.
+    /// It is free again before the piece begins, so that pieces run side by side on threads that are idle.
+    ///
+    /// Who keeps this without polling it holds up all others.
+    pub(super) async fn pass_turnstile(&self) {
+        let _inside = self.turnstile.acquire().await;
+        yield_now().await;
+    }
+
+    /// For errands: begins one when it has a place, in the order in which they came.
+    ///
+    /// Who keeps this without polling it keeps a place.
+    pub(super) async fn with_place<T>(&self, mut errand: Pin<&mut impl Future<Output = T>>) -> T {
+        let place = self.places.acquire().await;
+        if let Ok(outcome) = timeout(PLACE_MAX, &mut errand).await {
+            return outcome;
+        }
+        drop(place);
+        errand.await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+
+    use futures_util::future::join_all;
+    use tokio::time::sleep;
+
+    use super::*;
+
+    #[test]
+    fn slots_follow_each_other_by_what_their_pieces_took() {
+        let (gates, start, millis) = (Gates::new(&Config::default()), Instant::now(), Duration::from_millis);
+        let next = |began, now| gates.next_slot(start + millis(began), start + millis(now)) - start;
+        assert_eq!([next(0, 1), next(1, 1), next(0, 5)], [7, 8, 18].map(millis));
+        assert_eq!(next(999, 1000), millis(1006), "time that was not used is not saved up");
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 3)]
+    async fn places_grow_with_the_threads() {
+        assert_eq!(Gates::new(&Config { errand_places: 5, ..Config::default() }).places.available_permits(), 15);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_errand_has_its_place_until_it_is_done_or_takes_too_long() {
+        let (gates, start) = (Gates::new(&Config { errand_places: 1, ..Config::default() }), Instant::now());
+        let errand = async |millis| {
+            let began = start.elapsed().as_millis();
+            sleep(Duration::from_millis(millis)).await;
+            (began, start.elapsed().as_millis())
+        };
+        let times = join_all([10, 5000, 10].map(async |millis| gates.with_place(pin!(errand(millis))).await)).await;
+        assert_eq!(times, [(0, 10), (10, 5010), (60, 70)]);
+    }
+}
