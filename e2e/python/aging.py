@@ -53,7 +53,7 @@ def clock_put_forward(seconds: float) -> list[str]:
     # The program `faketime` would stand between us and the server. It knows where its library is.
     library = subprocess.run(["faketime", "-m", "now", "printenv", "LD_PRELOAD"], stdout=subprocess.PIPE, text=True, check=True).stdout.strip()
     # The threads of the allocator never sleep by a false clock.
-    return [f"LD_PRELOAD={library}", f"FAKETIME=+{seconds:.0f}", "FAKETIME_DONT_FAKE_MONOTONIC=1", "_RJEM_MALLOC_CONF=background_thread:false"]
+    return [f"LD_PRELOAD={library}", f"FAKETIME={seconds:+.0f}", "FAKETIME_DONT_FAKE_MONOTONIC=1", "_RJEM_MALLOC_CONF=background_thread:false"]
 
 
 class Full(DevServer):

@@ -33,6 +33,8 @@ pub(crate) enum Part {
     Steady,
     /// A store that is larger than the memory.
     Cold,
+    /// Timers, schedules and removals that are all due at once.
+    Floods,
     /// One node of three returns to a cluster that has stored much.
     Outage,
     /// A million tasks in one queue.
@@ -75,6 +77,11 @@ pub(crate) fn bench(parts: &[Part], pairs: u32, binary: Option<PathBuf>) -> Resu
             Part::Cold => {
                 shell::need("faketime", "--version", &["faketime"])?;
                 ("cold.py", None)
+            }
+            Part::Floods => {
+                shell::need("faketime", "--version", &["faketime"])?;
+                shell::need("curl", "--version", &["curl"])?;
+                ("floods.py", None)
             }
             Part::Outage => ("outage.py", None),
             Part::Backlog => ("aging.py", Some("backlog".into())),

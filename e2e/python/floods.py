@@ -1,0 +1,158 @@
+"""What new workflows feel while very much else is due at once in all shards of their node.
+
+    python3 e2e/python/floods.py BINARY [PAIRS [BEFORE [ROW]...]]
+
+Told are 500 a second, for as long as the flood lasts. It takes turns with the same flood in the build BEFORE, or else with a new node that has none.
+
+timers      sleeping workflows are overdue, as after an outage (`faketime`)
+schedules   each has missed a start
+tasks       the node has started, and reads through a backlog
+namespace   one with open workflows is deleted (`curl`)
+"""
+
+import http.client
+import json
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+import urllib.request
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from functools import partial
+from statistics import median
+
+from aging import DAY_SECONDS, NAME, Full, clock_put_forward, left_open
+from copies import new_copy
+from loads import SECONDS, bench, bench_command, on_new_node
+from servers import free_port
+from turns import FIGURES, chosen, take_turns, tell
+
+WORKFLOWS = 200_000
+SCHEDULES = 30_000
+TASKS = 1_000_000
+OLD = "old"
+# As in a cluster by default.
+OPTIONS = ("--shards", "64", "--namespace", OLD)
+NEW = ["--rate", "500", "-c", "500", "--verify-max", "0", "--warmup", "0s"]
+LOOK_SECONDS = 0.25
+PATIENCE_SECONDS = 600
+LATENCIES = {name: FIGURES[name] for name in ("p50 ms", "p99 ms")}
+
+
+class Node(Full):
+    def __init__(self, binary: str, data: str) -> None:
+        self.metrics = free_port()
+        super().__init__(binary, data, 0, *OPTIONS, "--metrics-port", str(self.metrics))
+
+    def tasks(self, operation: str) -> float:
+        lines = urllib.request.urlopen(f"http://127.0.0.1:{self.metrics}/metrics").read().decode().splitlines()
+        return sum(float(line.split()[-1]) for line in lines if line.startswith("task_requests") and f'"{operation}"' in line)
+
+    def backlog(self) -> int:
+        url = f"http://127.0.0.1:{self.http}/api/v1/namespaces/{OLD}/task-queues/{NAME[1]}-queue?reportStats=true"
+        return int(json.load(urllib.request.urlopen(url)).get("stats", {}).get("approximateBacklogCount", 0))
+
+    def has_old_namespace(self) -> bool:
+        url = f"http://127.0.0.1:{self.http}/api/v1/namespaces?namespaceFilter.includeDeleted=true"
+        return any(found["namespaceInfo"]["name"].startswith(OLD) for found in json.load(urllib.request.urlopen(url))["namespaces"])
+
+
+def start_old(count: int, *more: str) -> Callable[[str, Node], object]:
+    return lambda binary, node: bench(binary, node, [*left_open(count), "-n", OLD, "--verify-max", "0", *more])
+
+
+def create_schedules(_: str, node: Node, threads: int = 16) -> None:
+    # The time of its creation has just passed, so that the next one is all that is missed.
+    spec = {"interval": [{"interval": f"{DAY_SECONDS}s", "phase": f"{(time.time() - 60) % DAY_SECONDS:.0f}s"}]}
+
+    def create(first: int) -> None:
+        connection = http.client.HTTPConnection("127.0.0.1", node.http)
+        for name in map("schedule-{}".format, range(first, SCHEDULES, threads)):
+            action = {"startWorkflow": {"workflowId": name, "workflowType": {"name": "old"}, "taskQueue": {"name": "old"}}}
+            body = json.dumps({"requestId": name, "schedule": {"spec": spec, "action": action}})
+            connection.request("POST", f"/api/v1/namespaces/{OLD}/schedules/{name}", body, {"content-type": "application/json"})
+            answer = connection.getresponse()
+            told = answer.read()
+            assert answer.status == 200, told
+
+    with ThreadPoolExecutor(threads) as pool:
+        list(pool.map(create, range(threads)))
+
+
+def delete_namespace(node: Node) -> None:
+    """The HTTP API has no path for that."""
+    node.settle("started")
+    request = bytes([0x0A, len(OLD)]) + OLD.encode()
+    url = f"http://{node.address}/temporal.api.operatorservice.v1.OperatorService/DeleteNamespace"
+    command = ["curl", "-sS", "-i", "--http2-prior-knowledge", "-H", "content-type: application/grpc", "--data-binary", "@-", url]
+    answer = subprocess.check_output(command, input=len(request).to_bytes(5, "big") + request)
+    assert b"grpc-status: 0" in answer, answer
+
+
+@dataclass
+class Flood:
+    fill: Callable[[str, Node], object]
+    is_over: Callable[[Node], bool]
+    begin: Callable[[Node], None] = lambda _: None
+
+
+ROWS = {
+    "timers": Flood(start_old(WORKFLOWS, "--start-delay", "12h"), lambda node: node.tasks("TimerActiveTask") >= WORKFLOWS),
+    "schedules": Flood(create_schedules, lambda node: node.tasks("ScheduleTask") >= SCHEDULES),
+    "tasks": Flood(start_old(TASKS), lambda node: node.backlog() >= TASKS),
+    "namespace": Flood(start_old(WORKFLOWS), lambda node: not node.has_old_namespace(), delete_namespace),
+}
+
+
+def fill(flood: Flood, binary: str, server: str, data: str) -> str:
+    """Yesterday. Each run gets a copy."""
+    node = Node(server, data)
+    node.environment = clock_put_forward(-DAY_SECONDS)
+    with node:
+        flood.fill(binary, node)
+    return data
+
+
+def run(flood: Flood, binary: str, server: str, store: str) -> dict:
+    with tempfile.TemporaryDirectory(prefix="perpetuo-flood-") as folder:
+        node = Node(new_copy(server), shutil.copytree(store, f"{folder}/data"))
+        os.sync()
+        with node:
+            flood.begin(node)
+            begun = time.monotonic()
+            with subprocess.Popen(bench_command(binary, node, [*NEW, "--duration", f"{PATIENCE_SECONDS}s"]), stdout=subprocess.PIPE) as load:
+                try:
+                    while not flood.is_over(node):
+                        assert load.poll() is None, "the load has ended before the flood"
+                        time.sleep(LOOK_SECONDS)
+                finally:
+                    load.send_signal(signal.SIGINT)
+                seconds = time.monotonic() - begun
+                report = json.load(load.stdout)
+            assert load.returncode == 0, "the load has failed"
+            return {**report, "flood": seconds}
+
+
+def main() -> None:
+    if len(sys.argv) < 2:
+        sys.exit(__doc__)
+    binary, pairs, before = sys.argv[1], int(sys.argv[2]) if len(sys.argv) > 2 else 5, sys.argv[3:4]
+    for row in chosen(list(ROWS), sys.argv[4:]):
+        with tempfile.TemporaryDirectory(prefix="perpetuo-flood-") as folder:
+            flood = ROWS[row]
+            sides = [partial(run, flood, binary, server, fill(flood, binary, server, f"{folder}/{number}")) for number, server in enumerate([binary, *before])]
+            if before:
+                tell(take_turns(pairs, *sides), row, "before", LATENCIES | {"the flood, seconds": lambda report: report["flood"]})
+            else:
+                runs = take_turns(pairs, *sides, partial(on_new_node, binary, [*NEW, "--duration", f"{SECONDS}s"], options=OPTIONS))
+                tell(runs, row, "new", LATENCIES)
+                print(f"{row}  the flood, seconds {median(ours['flood'] for ours, _ in runs):.1f}", flush=True)
+
+
+if __name__ == "__main__":
+    main()
