@@ -1,7 +1,7 @@
 //! What keeps the chores of a node's shards from crowding out its requests.
 //!
 //! A request waits for the runtime at each of its steps, and there for all that is ready to run. Each shard bounds its own
-//! chores, but floods come to all shards at once: at midnight, or after an outage. So each kind of chore has a gate of the node.
+//! chores, but floods come to all shards at once: at midnight, or after an outage. So those pass gates of the node.
 //! See `docs/rfd/0027-sweep.md` and `docs/rfd/0028-floods.md`.
 
 use std::pin::Pin;
