@@ -65,6 +65,10 @@ moments! {
     TaskAdopted,
     /// A worker that had a workflow task was silent for too long.
     TaskTimedOut,
+    /// A shard that was held got a demand for its tasks.
+    TasksDemanded,
+    /// A shard found out that matching might have forgotten it.
+    LeaseChanged,
 }
 
 impl Reached {

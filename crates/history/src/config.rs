@@ -40,14 +40,15 @@ pub struct Config {
     pub offer_tasks_max: usize,
     /// How long an offer may take.
     pub offer_timeout: Duration,
-    /// After a refused offer, the next one is made at the latest then.
-    pub offer_retry: Duration,
+    /// Between two rounds of reports: offers that have failed, and changes of backlogs that matching holds back.
+    pub report_interval: Duration,
+    /// Of the node: queues in one such round; the others wait for the next.
+    pub reports_max: usize,
     /// For so long a new leader leaves the workflow tasks that it finds to the workers that may
     /// have got them from the last one.
     pub adoption_window: Duration,
-    /// A partition that holds tasks of the shard and was silent for this long is asked
-    /// whether it still has them.
-    pub partition_check: Duration,
+    /// So often each node that has tasks of the shard, or holds some back, is asked whether it still knows.
+    pub lease_check: Duration,
     /// Of the node: errands to other runs that wait in memory; more are found again by a scan.
     pub errands_max: usize,
     /// Errands under way at once.
@@ -103,9 +104,10 @@ impl Default for Config {
             dispatch_tasks_max: 100_000,
             offer_tasks_max: 256,
             offer_timeout: Duration::from_secs(5),
-            offer_retry: Duration::from_millis(100),
+            report_interval: Duration::from_millis(100),
+            reports_max: 2048,
             adoption_window: Duration::from_secs(1),
-            partition_check: Duration::from_secs(5),
+            lease_check: Duration::from_secs(1),
             errands_max: 100_000,
             errands_in_flight_max: 64,
             errand_places: 32,
@@ -139,6 +141,7 @@ const RUNS_MIN: usize = 64;
 const CACHE_BYTES_MIN: usize = 512 << 10;
 const TIMERS_MIN: usize = 1000;
 const TASKS_MIN: usize = 256;
+const REPORTS_MIN: usize = 16;
 
 impl Config {
     /// The same with the node's budgets cut to those of one of `shards` shards. A budget
@@ -152,6 +155,7 @@ impl Config {
             cache_bytes_max: share(self.cache_bytes_max, CACHE_BYTES_MIN),
             timers_max: share(self.timers_max, TIMERS_MIN),
             dispatch_tasks_max: share(self.dispatch_tasks_max, TASKS_MIN),
+            reports_max: share(self.reports_max, REPORTS_MIN),
             errands_max: share(self.errands_max, TASKS_MIN),
             ..self.clone()
         }
@@ -168,6 +172,7 @@ impl Config {
             ("timers_per_turn_max", self.timers_per_turn_max),
             ("dispatch_tasks_max", self.dispatch_tasks_max),
             ("offer_tasks_max", self.offer_tasks_max),
+            ("reports_max", self.reports_max),
             ("errands_max", self.errands_max),
             ("errands_in_flight_max", self.errands_in_flight_max),
             ("errand_places", self.errand_places),
@@ -178,7 +183,8 @@ impl Config {
         let durations = [
             ("timer_window", self.timer_window),
             ("offer_timeout", self.offer_timeout),
-            ("offer_retry", self.offer_retry),
+            ("report_interval", self.report_interval),
+            ("lease_check", self.lease_check),
             ("errand_timeout", self.errand_timeout),
             ("errand_retry_min", self.errand_retry_min),
             ("errand_retry_max", self.errand_retry_max),

@@ -43,13 +43,16 @@ pub struct Config {
     /// How long polls of a worker that has announced its shutdown are answered with nothing.
     /// Default 70 s: longer than any poll that was on its way.
     pub worker_shutdown_memory: Duration,
-    /// Queue partitions loaded on this node. Default 50,000.
+    /// What a shard has told is forgotten when it was silent for this long. Default 15 s.
+    pub lease: Duration,
+    /// Queue partitions loaded on this node. When half as many are, only polls and queries load more. Default 100,000.
     pub partitions_max: usize,
     /// Polls waiting on this node. Default 100,000.
     pub pollers_max: usize,
     /// Polls waiting at one partition. Default 10,000.
     pub pollers_per_partition_max: usize,
-    /// Task references held on this node. Default 200,000.
+    /// Task references held on this node. Queues that nobody polls get none beyond half as many; the others have a
+    /// few each in any case. Default 200,000.
     pub tasks_max: usize,
     /// Task references of one priority held by one partition; the rest waits in the shards.
     /// Default 1,000.
@@ -97,7 +100,8 @@ impl Default for Config {
             idle_unload: Duration::from_secs(360),
             poller_history: Duration::from_secs(300),
             worker_shutdown_memory: Duration::from_secs(70),
-            partitions_max: 50_000,
+            lease: Duration::from_secs(15),
+            partitions_max: 100_000,
             pollers_max: 100_000,
             pollers_per_partition_max: 10_000,
             tasks_max: 200_000,
@@ -138,6 +142,7 @@ impl Config {
             ("start_retry", self.start_retry),
             ("start_retry_refused", self.start_retry_refused),
             ("sweep_interval", self.sweep_interval),
+            ("lease", self.lease),
             ("worker_time_to_live", self.worker_time_to_live),
         ];
         let counts = [

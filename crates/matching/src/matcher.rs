@@ -68,8 +68,6 @@ pub(crate) struct Task<K, T> {
 pub(crate) struct Settings {
     /// `Some` for a sticky queue: how long it outlives its last poller.
     pub sticky_window: Option<Duration>,
-    /// Of one rank: tasks that can wait must not shut out those that cannot.
-    pub tasks_max: usize,
     /// Tasks per second; queries do not count.
     pub rate: f64,
 }
@@ -77,42 +75,24 @@ pub(crate) struct Settings {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Input<P, K, T> {
     /// A poll waits from now on, or again.
-    Park {
-        poller: PollerId,
-        deadline: Duration,
-        payload: P,
-    },
+    Park { poller: PollerId, deadline: Duration, payload: P },
     /// A poll ended without an answer from here.
-    Leave {
-        poller: PollerId,
-    },
+    Leave { poller: PollerId },
     /// Ends a poll with an empty answer.
-    End {
-        poller: PollerId,
-    },
+    End { poller: PollerId },
     /// Takes out the next poller, unless a task waits that is its due.
     Reserve,
+    /// Whether there is room for it is not decided here.
     Offer(Task<K, T>),
-    /// A task that may have started already: the window has room for it, since nobody else would offer it again.
-    Adopt(Task<K, T>),
     /// A held task could not be started: its poller left, or its shard has a problem and
     /// the task rests until the given time.
-    Return {
-        task: Task<K, T>,
-        rest_until: Option<Duration>,
-    },
+    Return { task: Task<K, T>, rest_until: Option<Duration> },
     /// A held task has started.
-    Finish {
-        key: K,
-    },
+    Finish { key: K },
     /// A held task turned out to be stale. No worker got it, so it does not count against the rate.
-    Discard {
-        key: K,
-    },
+    Discard { key: K },
     /// The task is no longer wanted, wherever it is.
-    Withdraw {
-        key: K,
-    },
+    Withdraw { key: K },
     /// Ends all polls; the tasks stay.
     EndAll,
     /// The one worker of a sticky queue went away.
@@ -139,8 +119,6 @@ pub(crate) enum Output<P, K, T> {
         poller: PollerId,
         payload: P,
     },
-    /// The window is full: the shard keeps the task and offers it again.
-    Refused(T),
     /// Nobody listens at this sticky queue: the task returns to its normal one.
     Unavailable(T),
 }
@@ -200,8 +178,7 @@ impl<P, K: Ord + Clone, T> Partition<P, K, T> {
                 out.extend(parked.map(|parked| Output::End { poller, payload: parked.payload }));
             }
             Input::Reserve => self.reserve(now, out),
-            Input::Offer(task) => self.offer(task, self.settings.tasks_max, out),
-            Input::Adopt(task) => self.offer(task, usize::MAX, out),
+            Input::Offer(task) => self.offer(task),
             Input::Return { task, rest_until } => self.give_back(task, rest_until),
             Input::Finish { key } => self.forget(&key),
             Input::Discard { key } => {
@@ -251,9 +228,13 @@ impl<P, K: Ord + Clone, T> Partition<P, K, T> {
         self.waiting.len() + self.resting.len()
     }
 
-    /// How many more tasks without a priority of their own fit.
-    pub(crate) fn credit(&self) -> usize {
-        self.settings.tasks_max.saturating_sub(self.counts[usize::from(Rank::DEFAULT.0)])
+    /// The same as [`Self::tasks`], of one rank.
+    pub(crate) fn tasks_of(&self, rank: Rank) -> usize {
+        self.counts[usize::from(rank.0)]
+    }
+
+    pub(crate) fn knows(&self, key: &K) -> bool {
+        self.known.contains_key(key)
     }
 
     /// When to say that time has passed, if a task and a poller wait for the rate.
@@ -293,19 +274,13 @@ impl<P, K: Ord + Clone, T> Partition<P, K, T> {
         self.last_poll.is_some()
     }
 
-    fn offer(&mut self, task: Task<K, T>, tasks_max: usize, out: &mut Vec<Output<P, K, T>>) {
-        if self.known.contains_key(&task.key) {
+    fn offer(&mut self, task: Task<K, T>) {
+        if self.knows(&task.key) {
             // Shards offer again when in doubt; the first offer stands.
             return;
         }
-        // Queries have a bound of their own: a backlog must not shut them out.
-        let rank = task.place.rank;
-        if self.counts[usize::from(rank.0)] >= tasks_max && rank != Rank::QUERY {
-            out.push(Output::Refused(task.payload));
-            return;
-        }
         self.known.insert(task.key.clone(), task.place);
-        self.counts[usize::from(rank.0)] += 1;
+        self.counts[usize::from(task.place.rank.0)] += 1;
         self.waiting.insert(task.place, (task.key, task.payload));
     }
 

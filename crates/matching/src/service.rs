@@ -2,7 +2,7 @@
 //! the matcher and never while waiting; each poll is a future of its caller, so matching
 //! runs no task per poll.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use api::internal::{
     PartitionKey, StickyQueueUnavailable, TaskRef, history_request,
 };
 use async_trait::async_trait;
-use base::{Clock, Entropy, NodeId, PriorityLevel, Timestamp, cell_of};
+use base::{Clock, Entropy, NodeId, cell_of};
 use bytes::Bytes;
 use cluster::{FusedTask, MatchingService, Poll, Reservation};
 use futures_util::stream::{FuturesUnordered, StreamExt};
@@ -24,13 +24,11 @@ use tokio::time::{Instant, MissedTickBehavior, sleep_until};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
-use crate::count;
 use crate::key::Key;
-use crate::matcher::{Input, Place, PollerId, Rank};
+use crate::matcher::{Input, PollerId};
 use crate::poll::Polling;
 use crate::registry::{Bounds, Registry};
-use crate::state::{Effects, GoneWorker, Host, Limits, State, Step, TaskKey, start_task};
-use crate::statistics::Backlog;
+use crate::state::{Asking, Effects, GoneWorker, Host, Limits, State, Step};
 use crate::{Config, Upstream};
 
 /// How long a shard may take to take back a task of a silent sticky queue. After that the
@@ -49,7 +47,7 @@ pub(crate) struct Inner {
     state: Mutex<State>,
     registry: Mutex<Registry>,
     sticky_returns: mpsc::Sender<StickyReturn>,
-    /// A partition wants to be woken sooner than the loop knows.
+    /// A partition wants to be woken sooner than the loop knows, or demands tasks.
     wake_sooner: Notify,
 }
 
@@ -94,12 +92,12 @@ impl Service {
         };
         let inner = Inner {
             registry: Mutex::new(Registry::new(bounds)),
+            state: Mutex::new(State::new(&config)),
             config,
             upstream,
             clock,
             entropy,
             origin: Instant::now(),
-            state: Mutex::default(),
             sticky_returns: sender,
             wake_sooner: Notify::new(),
         };
@@ -123,8 +121,11 @@ impl Service {
         let mut settings_live = true;
         let mut returning = FuturesUnordered::new();
         let mut telling = FuturesUnordered::new();
+        let mut demanding = FuturesUnordered::new();
         let mut live: BTreeSet<NodeId> = self.handle.inner.upstream.live_nodes().into_iter().collect();
         loop {
+            let asking = std::iter::from_fn(|| self.handle.lock().leases.next_to_ask());
+            demanding.extend(asking.map(|asking| self.handle.demand(asking)));
             let wake = self.handle.lock().next_wake().map(|at| self.handle.inner.origin + at);
             tokio::select! {
                 biased;
@@ -143,6 +144,7 @@ impl Service {
                 () = self.handle.inner.wake_sooner.notified() => {}
                 () = sleep_until(wake.unwrap_or_else(Instant::now)), if wake.is_some() => self.handle.wake_due(),
                 _ = sweep.tick() => self.handle.sweep(),
+                Some(()) = demanding.next() => {}
                 Some(()) = returning.next() => {}
                 Some(()) = telling.next() => {}
                 Some(task) = self.sticky_returns.recv(), if returning.len() < config.sticky_returns_concurrent_max => {
@@ -256,62 +258,27 @@ impl Handle {
         if !self.inner.upstream.owns(&partition) {
             return OfferTasksResponse::default();
         }
-        let key = &Key::from(partition);
-        for task in &offer.withdrawn {
-            self.step(key, Input::Withdraw { key: TaskKey::of(task) });
-        }
-        let now = self.now();
-        let config = &self.inner.config;
+        let (key, now) = (Key::from(partition), self.now());
         let mut state = self.lock();
-        if offer.tasks.is_empty() {
-            // Only a question; it keeps nothing loaded.
-            let generation = state.partitions.get(key).map_or(0, |slot| slot.generation);
-            return OfferTasksResponse { generation, ..OfferTasksResponse::default() };
-        }
-        if state.draining || state.load(key, namespace, &*self.inner, now).is_err() {
+        if state.draining {
             return OfferTasksResponse::default();
         }
-        let mut accepted = 0;
-        let mut unsettled = Vec::new();
-        let mut backlog = told_backlog(&offer);
-        let mut tasks = offer.tasks.into_iter();
-        for task in tasks.by_ref() {
-            let rank = Rank::of_priority(task.priority_key);
-            let scheduled = task.scheduled_time.as_ref().map(Timestamp::from_proto);
-            let place = Place { rank, number: state.next_number() };
-            // Other queues may have filled the node; what a poller waits for needs no room.
-            let has_poller = || state.partitions.get(key).is_some_and(|slot| slot.matcher.pollers().len() > 0);
-            let effects = (state.tasks < config.tasks_max || has_poller())
-                .then(|| state.step(key, Input::Offer(start_task(place, task, None)), now))
-                .filter(|effects| effects.refused == 0);
-            let Some(effects) = effects else {
-                backlog.entry(rank).or_default().add(1, scheduled);
-                break;
-            };
-            accepted += 1;
-            unsettled.push(effects);
-        }
-        for task in tasks {
-            let scheduled = task.scheduled_time.as_ref().map(Timestamp::from_proto);
-            backlog.entry(Rank::of_priority(task.priority_key)).or_default().add(1, scheduled);
-        }
-        let room = config.tasks_max.saturating_sub(state.tasks);
-        let slot = state.partitions.get_mut(key).expect("it was loaded above");
-        for (level, count) in PriorityLevel::ALL.into_iter().zip(offer.added).filter(|(_, count)| *count > 0) {
-            slot.added.add(Rank::of(level), u32::try_from(count).unwrap_or(u32::MAX), now);
-        }
-        slot.backlogs.note(offer.shard_id, backlog, now);
-        if accepted > 0 && slot.workers.len() == 0 {
-            count::unpolled(namespace, key, u64::from(accepted));
-        }
-        let credit = u32::try_from(slot.matcher.credit().min(room)).unwrap_or(u32::MAX);
-        let generation = slot.generation;
-        state.watch(key);
+        let (answer, unsettled) = state.offer((&key, namespace), offer, &*self.inner, now);
         drop(state);
         for effects in unsettled {
             self.settle(effects);
         }
-        OfferTasksResponse { accepted, credit, generation }
+        answer
+    }
+
+    async fn demand(&self, Asking { shard, cell, request }: Asking) {
+        let (tenure, request) = (request.tenure, Some(history_request::Request::DemandTasks(request)));
+        let request = Box::new(HistoryRequest { cell, request, ..HistoryRequest::default() });
+        let answer = self.inner.upstream.history(request, Instant::now() + self.inner.config.start_timeout).await;
+        if let Err(error) = &answer {
+            debug!(shard, %error, "a demand for tasks has not arrived; the shard will tell all again");
+        }
+        self.lock().leases.asked(shard, tenure, answer.is_ok());
     }
 
     /// Ends one poll, unless it is being served right now.
@@ -455,16 +422,6 @@ impl Handle {
             debug!(%error, "a sticky task could not be returned; its schedule-to-start timer will do it");
         }
     }
-}
-
-/// What waits in the shard behind the offer.
-fn told_backlog(offer: &OfferTasks) -> BTreeMap<Rank, Backlog> {
-    let mut backlog = BTreeMap::<Rank, Backlog>::new();
-    for told in &offer.backlog {
-        let oldest = told.oldest.as_ref().map(Timestamp::from_proto);
-        backlog.entry(Rank::of_priority(told.priority_key)).or_default().add(told.count, oldest);
-    }
-    backlog
 }
 
 fn body(body: Bytes) -> Taken {

@@ -3,6 +3,9 @@
 //! is done here at once where it is a matter of memory, and otherwise handed back as
 //! [`Effects`]. Nothing here waits.
 
+mod leases;
+mod line;
+mod offer;
 mod sweep;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -17,6 +20,9 @@ use temporalio_protos::temporal::api::enums::v1::{ResourceExhaustedCause, Resour
 use temporalio_protos::temporal::api::workflowservice::v1::RespondQueryTaskCompletedRequest;
 use tokio::sync::oneshot;
 
+pub(crate) use self::leases::{Asking, Leases};
+use self::line::Line;
+use self::offer::Room;
 use crate::Config;
 use crate::key::Key;
 use crate::limiter::{Limiter, effective};
@@ -122,11 +128,10 @@ pub(crate) enum QueryEnd {
 /// What is left to do after a step.
 #[derive(Default)]
 pub(crate) struct Effects {
-    pub refused: usize,
     pub reserved: Option<Reservation>,
     /// Tasks of a sticky queue that nobody listens to, with their namespace's name.
     pub unavailable: Vec<(String, TaskRef)>,
-    /// A partition wants to be woken before any other.
+    /// A partition wants to be woken before any other, or a demand is to be sent.
     pub wake_sooner: bool,
     queries_without_poller: Vec<u64>,
 }
@@ -150,7 +155,8 @@ pub(crate) struct Slot {
     pub added: Rates,
     pub dispatched: Rates,
     /// What waits in the shards, as they told.
-    pub backlogs: Backlogs,
+    backlogs: Backlogs,
+    line: Line,
     pub limits: Limits,
     /// Changes when the partition is loaded anew: what was held before is lost.
     pub generation: u64,
@@ -198,10 +204,6 @@ impl Slot {
             Output::End { payload, .. } => {
                 // A poll that is gone needs no end.
                 let _ = payload.deliver.send(Delivery::End);
-                None
-            }
-            Output::Refused(_) => {
-                effects.refused += 1;
                 None
             }
             Output::Unavailable(Work::Start(start)) => {
@@ -292,8 +294,9 @@ pub(crate) struct GoneWorker {
     pub(crate) until: Duration,
 }
 
-#[derive(Default)]
 pub(crate) struct State {
+    room: Room,
+    pub leases: Leases,
     pub partitions: BTreeMap<Key, Slot>,
     pub queries: BTreeMap<u64, oneshot::Sender<QueryEnd>>,
     /// By their instance keys.
@@ -315,16 +318,35 @@ pub(crate) struct State {
 }
 
 impl State {
+    pub(crate) fn new(config: &Config) -> Self {
+        Self {
+            room: Room::new(config),
+            leases: Leases::default(),
+            partitions: BTreeMap::new(),
+            queries: BTreeMap::new(),
+            gone_workers: BTreeMap::new(),
+            polls: 0,
+            tasks: 0,
+            draining: false,
+            wakes: BTreeSet::new(),
+            watched: BTreeSet::new(),
+            tidied: Duration::ZERO,
+            cleared: Duration::ZERO,
+            last_number: 0,
+        }
+    }
+
     /// Numbers for pollers and places: unique on this node, and in order of arrival.
     pub(crate) fn next_number(&mut self) -> u64 {
         self.last_number += 1;
         self.last_number
     }
 
-    /// A task that was started for a poller who left, or whose shard lost its leader meanwhile.
+    /// A task that was started for a poller who left, or whose shard lost its leader meanwhile. It needs no room:
+    /// nobody else would offer it again.
     pub(crate) fn adopt(&mut self, fused: FusedTask) -> Step {
         let place = Place { rank: Rank::of_priority(fused.task.priority_key), number: self.next_number() };
-        Input::Adopt(start_task(place, fused.task, Some(fused.request_id)))
+        Input::Offer(start_task(place, fused.task, Some(fused.request_id)))
     }
 
     /// The partition, loaded if there is room.
@@ -340,11 +362,8 @@ impl State {
             if self.partitions.len() >= config.partitions_max {
                 return Err(exhausted("too many task queues are loaded on this node"));
             }
-            let settings = Settings {
-                sticky_window: key.sticky.then_some(config.sticky_poller_window),
-                tasks_max: config.tasks_per_partition_max,
-                rate: config.dispatch_rate_max,
-            };
+            let sticky_window = key.sticky.then_some(config.sticky_poller_window);
+            let settings = Settings { sticky_window, rate: config.dispatch_rate_max };
             let mut slot = Slot {
                 matcher: Partition::new(settings),
                 namespace: String::new(),
@@ -353,6 +372,7 @@ impl State {
                 added: Rates::default(),
                 dispatched: Rates::default(),
                 backlogs: Backlogs::default(),
+                line: Line::default(),
                 limits: Limits::default(),
                 // Zero says that nothing is loaded.
                 generation: host.generation().max(1),
@@ -365,6 +385,7 @@ impl State {
             let limits = Limits { api: host.api_rate(key), worker: None };
             slot.set_limits(limits, config.dispatch_rate_max, now);
             self.partitions.insert(key.clone(), slot);
+            self.leases.note_loaded(key);
         }
         let slot = self.partitions.get_mut(key).expect("it is loaded");
         slot.used = now;
@@ -381,7 +402,8 @@ impl State {
             let before = slot.matcher.tasks();
             slot.step(input, now, &mut effects);
             self.tasks = self.tasks - before + slot.matcher.tasks();
-            effects.wake_sooner = slot.note_wake(key, &mut self.wakes);
+            slot.demand(key, self.room.at(self.tasks), &mut self.leases, now);
+            effects.wake_sooner = slot.note_wake(key, &mut self.wakes) || self.leases.has_demands();
             slot.note_watch(key, &mut self.watched);
         }
         self.end_queries(&mut effects);
@@ -409,9 +431,10 @@ impl State {
         all
     }
 
-    /// Ends all polls of a partition, drops its tasks and forgets it.
+    /// Ends all polls of a partition, drops its tasks and forgets it. The shards hear that something was lost.
     pub(crate) fn close(&mut self, key: &Key, now: Duration) -> Effects {
         let effects = self.step(key, Input::Close, now);
+        self.leases.break_all();
         if let Some(at) = self.partitions.remove(key).and_then(|slot| slot.wake_at) {
             self.wakes.remove(&(at, key.clone()));
         }

@@ -55,10 +55,6 @@ impl Rates {
     }
 }
 
-/// A backlog that is this old is not told any more: its shard has lost its leader, or has
-/// nothing left to tell.
-const BACKLOG_KEEP: Duration = Duration::from_secs(5);
-
 /// Tasks of one priority, and when the oldest was scheduled.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
 pub(crate) struct Backlog {
@@ -76,26 +72,30 @@ impl Backlog {
     }
 }
 
-/// What waits in shards for room in this partition, by shard and rank. Told with every
-/// offer, and a shard that has more makes one every few hundred milliseconds.
+/// What waits in shards for room in this partition, by shard and rank. A shard tells when that changes, and it
+/// counts for as long as the shard has its lease.
 #[derive(Clone, PartialEq, Debug, Default)]
-pub(crate) struct Backlogs(BTreeMap<u32, (Duration, BTreeMap<Rank, Backlog>)>);
+pub(crate) struct Backlogs(BTreeMap<u32, Box<[(Rank, Backlog)]>>);
 
 impl Backlogs {
-    pub(crate) fn note(&mut self, shard: u32, backlog: BTreeMap<Rank, Backlog>, now: Duration) {
+    pub(crate) fn note(&mut self, shard: u32, backlog: BTreeMap<Rank, Backlog>) {
         if backlog.is_empty() {
-            self.0.remove(&shard);
+            self.forget(shard);
         } else {
-            self.0.insert(shard, (now, backlog));
+            self.0.insert(shard, backlog.into_iter().collect());
         }
     }
 
-    pub(crate) fn expire(&mut self, now: Duration) {
-        self.0.retain(|_, (told, _)| now < *told + BACKLOG_KEEP);
+    pub(crate) fn forget(&mut self, shard: u32) {
+        self.0.remove(&shard);
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (Rank, Backlog)> {
-        self.0.values().flat_map(|(_, ranks)| ranks.iter().map(|(rank, backlog)| (*rank, *backlog)))
+        self.0.values().flatten().copied()
     }
 }
 

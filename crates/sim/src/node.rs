@@ -179,6 +179,11 @@ fn configure(options: &mut Options, seed: u64) {
         options.history.cache_cold_runs_max = 0;
         options.history.cache_bytes_max = 32 << 10;
     }
+    // Shards wait in line for room in matching, and some on a node that is full.
+    if seed.is_multiple_of(3) {
+        options.matching.tasks_per_partition_max = 1;
+        options.matching.tasks_max = if seed % 9 < 6 { options.matching.tasks_max } else { 1 };
+    }
     // Each timer is a flood, and errands wait for each other.
     if seed % 4 == 1 {
         (options.history.timers_per_turn_max, options.history.errand_places) = (1, 1);

@@ -38,7 +38,9 @@ impl Repeat {
                 | Request::StartWorkflowTask(_)
                 | Request::StartActivityTask(_)
                 // A task that is no longer where it was is left alone.
-                | Request::StickyQueueUnavailable(_),
+                | Request::StickyQueueUnavailable(_)
+                // It brings an offer, which can be refused.
+                | Request::DemandTasks(_),
             ) => Self::Harmless,
             Some(Request::Start(start)) if !start.request_id.is_empty() => Self::Harmless,
             Some(Request::SignalWithStart(start)) if !start.request_id.is_empty() => Self::Harmless,

@@ -5,30 +5,25 @@
 //!                        ▲                    │ owner of the partition changed, or lost them
 //!                        └──── scan of PENDING rows ◀── too many to keep, new leader
 //! ```
-//! One offer per partition is under way at a time, so tasks keep their order: by priority,
+//! One offer per partition is under way at a time (`offers.rs`), so tasks keep their order: by priority,
 //! then by age. What matching refuses waits here, and beyond a bound in the PENDING rows only.
 //! No queue may fill the room: at the bound, the longest leave the newest of their tasks to the
-//! rows, and their runs leave the cache: a queue without workers never holds up another. Once they
-//! have lost half of what they kept they are refilled: rows are read until they have as much again.
+//! rows, and their runs leave the cache. Those that matching holds back leave all if need be: queues without workers never
+//! hold up another. Once they have lost half of what they kept they are refilled: rows are read until they have as much again.
 //! What is in the rows only is counted, so that offers tell the whole backlog.
 //!
 //! A task whose run or activity has ended is withdrawn, here and from matching: no poll may ever come to find that out.
-//!
-//! A partition that was loaded anew has lost what it had accepted. Its answers say so; where
-//! tasks are out and nothing is offered, it is asked now and then.
 
 mod census;
+mod offers;
 mod queue;
 mod task;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::Error;
-use api::internal::matching_request::Request;
-use api::internal::matching_response::Response;
-use api::internal::{MatchingRequest, MatchingResponse, OfferTasks, TaskKind, TaskRef};
+use api::internal::{TaskKind, TaskRef};
 use base::PriorityLevel;
 use execution::workflow::Task;
 use futures_util::future::BoxFuture;
@@ -36,18 +31,19 @@ use futures_util::stream::FuturesUnordered;
 use tokio::time::Instant;
 
 use self::census::Census;
+use self::offers::Offered;
 use self::queue::{Cut, Place, Queue};
 pub(super) use self::task::{QueueKey, reference};
 use self::task::{TaskKey, Waiting};
-use super::Context;
-use super::count;
 use super::waiting::{Aim, Round};
 use crate::run::RunKey;
 
-/// Starts seen of a refused partition after which it is worth another offer.
-const FREED_BEFORE_OFFER: usize = 16;
-/// Until a namespace is looked for again that this node does not know.
-const NAMESPACE_RETRY: Duration = Duration::from_secs(1);
+/// A shard remembers so many times as many queues as it has room for tasks. Beyond that it forgets the dormant ones.
+const QUEUES_PER_TASK: usize = 8;
+/// Until all rows are read for dormant queues: some were forgotten, or tasks of them have ended and are still counted.
+const REVIEW_OF_DORMANT: Duration = Duration::from_secs(60);
+/// The same for a task that found no room, whatever its queue.
+const REVIEW_OF_OVERFLOW: Duration = Duration::from_secs(1);
 
 /// Where a task is that was pushed and not started.
 struct Standing {
@@ -56,25 +52,26 @@ struct Standing {
     place: Option<Place>,
 }
 
-/// What came of an offer.
-pub(super) struct Offered {
-    queue: Arc<QueueKey>,
-    result: Result<MatchingResponse, Error>,
-}
-
 pub(super) struct Dispatch {
+    /// Tells matching this leader from others; never 0.
+    tenure: u64,
     queues: BTreeMap<Arc<QueueKey>, Queue>,
-    /// Queues that may have something to offer.
+    /// Queues that may have something to offer or to report.
     ready: BTreeSet<Arc<QueueKey>>,
-    blocked: BTreeSet<(Instant, Arc<QueueKey>)>,
+    /// Queues that wait for their turn to report.
+    listed: VecDeque<Arc<QueueKey>>,
+    /// When the next of them do.
+    next_reports: Option<Instant>,
     /// Waiting here or in matching. Its order is never seen.
     outstanding: foldhash::HashMap<TaskKey, Standing>,
     waiting: usize,
-    /// Accepted by matching and not started yet.
-    out: usize,
+    /// Queues that have got a first task to offer since offers were made.
+    begun: usize,
     last_place: u64,
     /// There was no room for a task whose queue was not cut.
     overflowed: bool,
+    /// When all rows are to be read, whether there is room or not.
+    review: Option<Instant>,
     /// A queue with more tasks there has room again.
     wants_more: bool,
     /// Queues whose rows are being read, and how they were cut before. Meanwhile they take all that comes.
@@ -84,22 +81,25 @@ pub(super) struct Dispatch {
     census: Census,
     /// Whose partition lost tasks that it had accepted.
     lost: BTreeSet<Arc<QueueKey>>,
-    /// When partitions that were silent are asked again.
+    /// When leases are asked for again.
     next_check: Option<Instant>,
     pub(super) offers: FuturesUnordered<BoxFuture<'static, Offered>>,
 }
 
 impl Dispatch {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(random: u64) -> Self {
         Self {
+            tenure: random.max(1),
             queues: BTreeMap::new(),
             ready: BTreeSet::new(),
-            blocked: BTreeSet::new(),
+            listed: VecDeque::new(),
+            next_reports: None,
             outstanding: foldhash::HashMap::default(),
             waiting: 0,
-            out: 0,
+            begun: 0,
             last_place: 0,
             overflowed: false,
+            review: None,
             wants_more: false,
             refilling: BTreeMap::new(),
             left: Vec::new(),
@@ -139,12 +139,18 @@ impl Dispatch {
         }
     }
 
+    /// Whether rows have to wait for an answer of matching: until then nobody knows which queues may give way to theirs.
+    pub(super) fn is_busy(&self, tasks_max: usize) -> bool {
+        self.offers.len() + self.begun > tasks_max / 2
+    }
+
     /// One from the rows stays there for now.
     pub(super) fn skip_found(&mut self, run: &RunKey, task: &Task, tasks_max: usize) {
         let (queue, waiting) = (self.key_of(run, task), Waiting::of(run, task));
         if !self.outstanding.contains_key(&waiting.key) {
             self.census.find(&queue, &waiting);
-            self.census.add(&queue, &waiting, tasks_max);
+            self.census.add(&queue, &waiting, tasks_max * QUEUES_PER_TASK);
+            self.ready.insert(queue);
         }
     }
 
@@ -156,8 +162,9 @@ impl Dispatch {
 
     fn take(&mut self, queue: Arc<QueueKey>, task: Waiting, tasks_max: usize) {
         if !self.keeps(&queue, task.priority(), tasks_max) {
-            self.census.add(&queue, &task, tasks_max);
+            self.census.add(&queue, &task, tasks_max * QUEUES_PER_TASK);
             self.left.push(task.key.run);
+            self.ready.insert(queue);
             return;
         }
         self.last_place += 1;
@@ -165,12 +172,12 @@ impl Dispatch {
         self.outstanding.insert(task.key.clone(), Standing { queue: Arc::clone(&queue), place: Some(place) });
         let state = self.queues.entry(Arc::clone(&queue)).or_default();
         // Tasks that matching has no room for must not hold up more urgent ones.
-        let overtakes = state.waiting.first_key_value().is_some_and(|(first, _)| place.0 < first.0);
+        if state.waiting.first_key_value().is_some_and(|(first, _)| place.0 < first.0) {
+            state.pause = None;
+        }
+        self.begun += usize::from(state.waiting.is_empty() && state.pause.is_none());
         state.push(place, task);
         self.waiting += 1;
-        if overtakes && let Some(until) = state.blocked_until.take() {
-            self.blocked.remove(&(until, Arc::clone(&queue)));
-        }
         self.ready.insert(queue);
     }
 
@@ -185,30 +192,54 @@ impl Dispatch {
             return true;
         }
         self.make_room(tasks_max);
-        // More queues than places.
-        self.overflowed |= self.waiting >= tasks_max;
+        if self.waiting >= tasks_max {
+            // More queues than places, and matching has not answered for them yet.
+            self.overflowed = true;
+            self.review_in(REVIEW_OF_OVERFLOW);
+        }
         self.waiting < tasks_max && !comes_after_cut(self)
     }
 
-    /// Leaves the newest tasks of the longest queues to the PENDING rows. Half of the room is free
-    /// then, so that this is rare.
+    /// Leaves the newest tasks of the longest queues to the PENDING rows; those that have to pause get what the
+    /// others leave. Half of the room is free then, so that this is rare.
     fn make_room(&mut self, tasks_max: usize) {
-        let kept = |share: usize| self.queues.values().map(|queue| queue.waiting.len().min(share)).sum::<usize>();
-        let mut share = tasks_max;
-        while share > 1 && kept(share) > tasks_max / 2 {
-            share /= 2;
-        }
+        let (share_of_going, kept) = self.share(tasks_max / 2, 1, |queue| queue.pause.is_none());
+        let (share_of_paused, _) = self.share((tasks_max / 2).saturating_sub(kept), 0, |queue| queue.pause.is_some());
+        let queues_max = tasks_max * QUEUES_PER_TASK;
         for (key, queue) in &mut self.queues {
-            while queue.waiting.len() > share {
-                let newest = queue.waiting.last_key_value().map(|(place, _)| *place);
-                let Some(task) = newest.and_then(|place| queue.remove(&place)) else { break };
-                queue.cut = Some(Cut { kept: share, priority: task.priority() }.and(queue.cut));
+            let share = if queue.pause.is_none() { share_of_going } else { share_of_paused };
+            while let Some(task) = queue.cut_to(share) {
                 self.outstanding.remove(&task.key);
-                self.census.add(key, &task, tasks_max);
+                self.census.add(key, &task, queues_max);
                 self.left.push(task.key.run);
                 self.waiting -= 1;
             }
         }
+        if self.queues.len() > queues_max {
+            let is_needed = |queue: &Queue| queue.pause.is_none() || queue.out > 0 || queue.offered.is_some();
+            self.queues
+                .retain(|key, queue| !queue.is_dormant() || is_needed(queue) || self.refilling.contains_key(key));
+            self.listed.retain(|key| self.queues.contains_key(key));
+            self.census.retain(|key| self.queues.contains_key(key));
+            self.review_in(REVIEW_OF_DORMANT);
+        }
+    }
+
+    /// How many tasks each of some queues may keep so that they fit into `room`, and how many that are in all.
+    fn share(&self, room: usize, share_min: usize, is_among: fn(&Queue) -> bool) -> (usize, usize) {
+        let among = self.queues.values().filter(|queue| !queue.waiting.is_empty() && is_among(queue));
+        let lengths: Vec<usize> = among.map(|queue| queue.waiting.len()).collect();
+        let kept = |share: usize| lengths.iter().map(|length| share.min(*length)).sum::<usize>();
+        let mut share = room.max(share_min);
+        while share > share_min && kept(share) > room {
+            share /= 2;
+        }
+        (share, kept(share))
+    }
+
+    /// Or sooner.
+    fn review_in(&mut self, time: Duration) {
+        self.review = self.review.into_iter().chain([Instant::now() + time]).min();
     }
 
     /// Runs of which a task waits in the rows only, and so for long.
@@ -216,24 +247,16 @@ impl Dispatch {
         std::mem::take(&mut self.left)
     }
 
-    /// Matching asked to start the task: it has room for another.
-    pub(super) fn started(&mut self, run: &RunKey, kind: TaskKind, reference: &TaskRef) {
-        let Some(queue) = self.forget(run, kind, reference) else { return };
-        let Some(state) = self.queues.get_mut(&queue) else { return };
-        if let Some(until) = state.blocked_until {
-            state.freed += 1;
-            if state.freed >= FREED_BEFORE_OFFER.min(state.waiting.len()) {
-                state.blocked_until = None;
-                self.blocked.remove(&(until, Arc::clone(&queue)));
-                self.ready.insert(queue);
-            }
-        }
-    }
-
     /// The task will never be wanted again, so that it does not matter when matching hears of it.
     pub(super) fn withdraw(&mut self, run: &RunKey, task: &Task) {
         let key = Waiting::of(run, task).key;
-        let Some(Standing { queue, place }) = self.outstanding.get(&key) else { return };
+        let Some(Standing { queue, place }) = self.outstanding.get(&key) else {
+            // Other queues that are cut put their count right when they are refilled.
+            if self.queues.get(&QueueKey::of(run, task)).is_some_and(Queue::is_dormant) {
+                self.review_in(REVIEW_OF_DORMANT);
+            }
+            return;
+        };
         let TaskKey { kind, scheduled_event_id, stamp, .. } = key;
         let reference =
             TaskRef { run_id: run.run_id.as_str().to_owned(), scheduled_event_id, stamp, ..TaskRef::default() };
@@ -246,170 +269,26 @@ impl Dispatch {
         self.forget(run, kind, &reference);
     }
 
-    /// Matching has the task no more: it is being started, or came back. Returns its queue, if it was known.
-    pub(super) fn forget(&mut self, run: &RunKey, kind: TaskKind, reference: &TaskRef) -> Option<Arc<QueueKey>> {
+    /// Matching has the task no more: it is being started, or came back.
+    pub(super) fn forget(&mut self, run: &RunKey, kind: TaskKind, reference: &TaskRef) {
         let TaskRef { scheduled_event_id, stamp, .. } = *reference;
         let key = TaskKey { run: run.clone(), kind, scheduled_event_id, stamp };
-        let Standing { queue, place } = self.outstanding.remove(&key)?;
-        let state = self.queues.get_mut(&*queue)?;
+        let Some(Standing { queue, place }) = self.outstanding.remove(&key) else { return };
+        let Some(state) = self.queues.get_mut(&*queue) else { return };
         match place {
-            // Its acceptance is still on the way here.
+            // Its acceptance is still on the way here, or it is withdrawn.
             Some(place) => {
                 state.remove(&place);
                 self.waiting -= 1;
                 self.wants_more |= state.wants_more();
             }
-            None => {
-                state.out -= 1;
-                self.out -= 1;
-            }
+            None => state.out -= 1,
         }
         if state.is_idle() {
             self.queues.remove(&*queue);
+        } else if place.is_some() {
+            self.ready.insert(queue);
         }
-        Some(queue)
-    }
-
-    /// Makes the offers that are possible now.
-    pub(super) fn pump(&mut self, context: &Context) {
-        let now = Instant::now();
-        while self.blocked.first().is_some_and(|(until, _)| *until <= now) {
-            let (_, key) = self.blocked.pop_first().expect("just seen");
-            if let Some(queue) = self.queues.get_mut(&key) {
-                queue.blocked_until = None;
-            }
-            self.ready.insert(key);
-        }
-        while let Some(key) = self.ready.pop_first() {
-            self.offer(key, now, context);
-        }
-        self.check_silent(now, context);
-    }
-
-    fn offer(&mut self, key: Arc<QueueKey>, now: Instant, context: &Context) {
-        let Some(queue) = self.queues.get_mut(&key) else { return };
-        if queue.offered.is_some() || queue.blocked_until.is_some() {
-            return;
-        }
-        if queue.waiting.is_empty() && queue.withdrawn.is_empty() {
-            if queue.is_idle() {
-                self.queues.remove(&key);
-            }
-            return;
-        }
-        let tasks_max = queue.worth_offering().min(context.config.offer_tasks_max);
-        self.send(key, now, tasks_max, context);
-    }
-
-    /// Offers up to `tasks_max` of the tasks that wait. None at all is a question.
-    fn send(&mut self, key: Arc<QueueKey>, now: Instant, tasks_max: usize, context: &Context) {
-        let Some(queue) = self.queues.get_mut(&key) else { return };
-        let withdrawn = std::mem::take(&mut queue.withdrawn);
-        let Some(namespace) = context.namespaces.by_id(key.namespace_id.as_str()) else {
-            // This node has not heard of it yet, or it is gone; a worker could not poll it.
-            return self.block(key, now + NAMESPACE_RETRY);
-        };
-        let (places, tasks): (Vec<_>, Vec<_>) =
-            queue.waiting.iter().take(tasks_max).map(|(place, task)| (*place, task.reference())).unzip();
-        let backlog = queue.backlog(&places, self.census.of(&key));
-        let added = if tasks.is_empty() { Vec::new() } else { queue.take_added() };
-        let offer = OfferTasks { tasks, shard_id: context.shard.0, backlog, added, withdrawn };
-        queue.offered = Some(places);
-        let request = Box::new(MatchingRequest {
-            namespace_id: key.namespace_id.as_str().to_owned(),
-            namespace: namespace.name.clone(),
-            partition: Some(key.partition()),
-            request: Some(Request::Offer(offer)),
-            ..MatchingRequest::default()
-        });
-        let (router, deadline) = (context.router.clone(), now + context.config.offer_timeout);
-        self.offers.push(Box::pin(async move {
-            let result = router.matching(request, deadline).await;
-            Offered { queue: key, result }
-        }));
-    }
-
-    /// Asks the partitions that hold tasks of ours and have said nothing for long.
-    fn check_silent(&mut self, now: Instant, context: &Context) {
-        let interval = context.config.partition_check;
-        if self.next_check.is_some_and(|at| now < at) {
-            return;
-        }
-        self.next_check = Some(now + interval);
-        if self.out == 0 {
-            return;
-        }
-        let is_silent = |queue: &Queue| {
-            queue.out > 0 && queue.offered.is_none() && queue.heard.is_none_or(|heard| now >= heard + interval)
-        };
-        let silent: Vec<_> =
-            self.queues.iter().filter(|(_, queue)| is_silent(queue)).map(|(key, _)| Arc::clone(key)).collect();
-        for key in silent {
-            self.send(key, now, 0, context);
-        }
-    }
-
-    pub(super) fn on_offered(&mut self, offered: Offered, context: &Context) {
-        let Offered { queue: key, result } = offered;
-        let Some(queue) = self.queues.get_mut(&key) else { return };
-        let sent = queue.offered.take().unwrap_or_default();
-        let now = Instant::now();
-        let (accepted, generation) = match result {
-            Ok(MatchingResponse { response: Some(Response::Offer(answer)) }) => {
-                let accepted = usize::try_from(answer.accepted).unwrap_or(usize::MAX).min(sent.len());
-                metrics::TASK_REQUESTS.add([count::task_name(key.kind), count::TRANSFER], accepted as u64);
-                if !sent.is_empty() {
-                    // Its credit says nothing of tasks with a priority of their own.
-                    queue.room = Some((answer.credit as usize).max(2 * accepted));
-                }
-                (accepted, Some(answer.generation))
-            }
-            Ok(_) => (0, None),
-            Err(error) => {
-                tracing::debug!(queue = key.task_queue, %error, "offer of tasks failed, it is made again");
-                (0, None)
-            }
-        };
-        if let Some(generation) = generation {
-            queue.heard = Some(now);
-            if queue.out > 0 && queue.generation != generation {
-                tracing::debug!(queue = key.task_queue, tasks = queue.out, "the partition has lost its tasks");
-                self.lost.insert(Arc::clone(&key));
-            }
-            queue.generation = generation;
-        } else if sent.is_empty() {
-            // Nobody knows whether its tasks are lost: a new owner may still be starting.
-            queue.heard = None;
-            self.next_check = Some(now + context.config.offer_retry);
-        }
-        for place in &sent[..accepted] {
-            // One that is being started already is not there any more.
-            let Some(task) = queue.remove(place) else { continue };
-            self.waiting -= 1;
-            if let Some(standing) = self.outstanding.get_mut(&task.key) {
-                standing.place = None;
-                queue.out += 1;
-                self.out += 1;
-            }
-        }
-        self.wants_more |= queue.wants_more();
-        if accepted < sent.len() {
-            queue.room = Some(0);
-        } else if queue.blocked_until.is_none() {
-            self.ready.insert(key);
-            return;
-        }
-        self.block(key, now + context.config.offer_retry);
-    }
-
-    /// In the place of an earlier pause: each that ends may bring the next.
-    fn block(&mut self, key: Arc<QueueKey>, until: Instant) {
-        let Some(queue) = self.queues.get_mut(&key) else { return };
-        if let Some(before) = queue.blocked_until.replace(until) {
-            self.blocked.remove(&(before, Arc::clone(&key)));
-        }
-        queue.freed = 0;
-        self.blocked.insert((until, key));
     }
 
     /// Whether partitions lost tasks, which must be found again then. One that is handed out twice
@@ -422,7 +301,7 @@ impl Dispatch {
         self.outstanding.retain(|_, standing| standing.place.is_some() || !lost.contains(&*standing.queue));
         for key in &lost {
             if let Some(queue) = self.queues.get_mut(key) {
-                self.out -= std::mem::take(&mut queue.out);
+                queue.out = 0;
                 if queue.is_idle() {
                     self.queues.remove(key);
                 }
@@ -433,19 +312,25 @@ impl Dispatch {
 
     /// Which PENDING rows must be read, since there is room for what was left to them.
     pub(super) fn take_overflow(&mut self, tasks_max: usize) -> Option<Aim> {
+        let wants_all = self.review.take_if(|at| Instant::now() >= *at).is_some();
         let has_room = self.wants_more || self.overflowed && self.waiting < tasks_max / 2;
-        if !has_room {
+        if !has_room && !wants_all {
             return None;
         }
         self.wants_more = false;
+        // Those that have run dry were cut when the room was short, and it may not be now.
+        let dry = self.queues.values().filter(|queue| queue.takes_more() && queue.waiting.is_empty()).count();
+        let share = (tasks_max.saturating_sub(self.waiting) / 2 / dry.max(1)).max(1);
         self.queues.retain(|key, queue| {
-            if let Some(cut) = queue.cut.filter(|cut| !queue.has_enough(*cut)) {
-                queue.cut = None;
-                self.refilling.insert(Arc::clone(key), cut);
+            if queue.takes_more()
+                && let Some(cut) = queue.cut.take()
+            {
+                let kept = if queue.waiting.is_empty() { cut.kept.max(share) } else { cut.kept };
+                self.refilling.insert(Arc::clone(key), Cut { kept, ..cut });
             }
             !queue.is_idle()
         });
-        Some(if std::mem::take(&mut self.overflowed) { Aim::All } else { Aim::Refill })
+        Some(if std::mem::take(&mut self.overflowed) || wants_all { Aim::All } else { Aim::Refill })
     }
 
     /// Whether some queue wants more of its rows.
@@ -456,6 +341,9 @@ impl Dispatch {
     /// The search goes on at the first cell, or has ended.
     pub(super) fn end(&mut self, round: Round) {
         self.census.end(round);
+        if round == Round::Whole {
+            self.ready.extend(self.queues.keys().cloned());
+        }
     }
 
     /// All rows were read: who has not got enough has all there is, or was cut anew.
@@ -463,26 +351,8 @@ impl Dispatch {
         self.refilling.clear();
         if !has_skipped_some && !self.overflowed {
             self.census.retain(|key| self.queues.get(key).is_some_and(|queue| queue.cut.is_some()));
+            self.ready.extend(self.queues.keys().cloned());
         }
-    }
-
-    /// Partitions may have new owners. Their answers tell whether they lost what was accepted before.
-    pub(super) fn owners_changed(&mut self) {
-        for queue in self.queues.values_mut() {
-            queue.heard = None;
-        }
-        self.next_check = None;
-        for (_, key) in std::mem::take(&mut self.blocked) {
-            if let Some(queue) = self.queues.get_mut(&key) {
-                queue.blocked_until = None;
-            }
-            self.ready.insert(key);
-        }
-    }
-
-    pub(super) fn next_retry(&self) -> Option<Instant> {
-        let check = self.next_check.filter(|_| self.out > 0);
-        self.blocked.first().map(|(until, _)| *until).into_iter().chain(check).min()
     }
 }
 
@@ -520,22 +390,12 @@ mod tests {
 
     fn start(dispatch: &mut Dispatch, queue: &str, number: i64) {
         let (run, task) = task(queue, number);
-        dispatch.started(&run, TaskKind::Activity, &reference(&run, &task));
-    }
-
-    #[test]
-    fn a_queue_has_one_pause() {
-        let mut dispatch = Dispatch::new();
-        push(&mut dispatch, "q", 0..1);
-        let (key, now) = (dispatch.ready.pop_first().unwrap(), Instant::now());
-        dispatch.block(Arc::clone(&key), now);
-        dispatch.block(Arc::clone(&key), now + NAMESPACE_RETRY);
-        assert!(dispatch.blocked == [(now + NAMESPACE_RETRY, key)].into());
+        dispatch.forget(&run, TaskKind::Activity, &reference(&run, &task));
     }
 
     #[test]
     fn what_has_no_room_is_looked_for_once_there_is_some() {
-        let mut dispatch = Dispatch::new();
+        let mut dispatch = Dispatch::new(1);
         push(&mut dispatch, "dead", 0..40);
         push(&mut dispatch, "alive", 100..103);
         assert_eq!(waiting(&dispatch, "dead"), (0..8).collect::<Vec<_>>(), "the oldest stay, without a gap");
@@ -560,7 +420,7 @@ mod tests {
 
     #[test]
     fn urgent_tasks_are_looked_for_while_others_still_wait() {
-        let mut dispatch = Dispatch::new();
+        let mut dispatch = Dispatch::new(1);
         let push_urgent = |dispatch: &mut Dispatch, numbers: std::ops::Range<i64>| {
             for (run, mut task) in numbers.map(|number| task("q", number)) {
                 let Task::Activity(activity) = &mut task else { unreachable!() };
@@ -580,7 +440,7 @@ mod tests {
 
     #[test]
     fn more_queues_than_places_take_turns() {
-        let mut dispatch = Dispatch::new();
+        let mut dispatch = Dispatch::new(1);
         for queue in 0..20 {
             push(&mut dispatch, &queue.to_string(), queue..queue + 1);
         }

@@ -176,7 +176,7 @@ impl Leader {
             loads: super::reads::count_loads(),
             unborn: Arc::default(),
             timers: Timers::new(context.cells, config.timer_window, config.timers_max),
-            dispatch: Dispatch::new(),
+            dispatch: Dispatch::new(context.entropy.next_u64()),
             errands: Errands::default(),
             schedules: Kept::default(),
             batches: Kept::default(),
@@ -368,7 +368,7 @@ impl Leader {
                     proved(&result, answers);
                 }
                 Some(offered) = self.dispatch.offers.next(), if !self.dispatch.offers.is_empty() => {
-                    self.dispatch.on_offered(offered, &self.context);
+                    self.dispatch.on_offered(offered);
                 }
                 Some(tried) = self.errands.tries.next(), if !self.errands.tries.is_empty() => {
                     if let Err(stop) = self.on_errand_tried(tried) {

@@ -73,6 +73,7 @@ impl Leader {
             Request::CompleteWorkflowTask(request) => self.complete_workflow_task(request),
             Request::FailWorkflowTask(request) => self.fail_workflow_task(*request),
             Request::StickyQueueUnavailable(request) => self.sticky_queue_unavailable(request),
+            Request::DemandTasks(request) => self.demand_tasks(request),
             Request::StartActivityTask(request) => self.start_activity_task(request),
             Request::CompleteActivity(request) => self.complete_activity(&caller, request),
             Request::FailActivity(request) => self.fail_activity(&caller, *request),

@@ -70,6 +70,10 @@ impl Leader {
         if self.search.awaited().is_some_and(is_applied) && self.search.begin() {
             self.dispatch.end(Round::Partial);
         }
+        let tasks_max = self.context.config.dispatch_tasks_max;
+        if self.dispatch.is_busy(tasks_max) {
+            return Ok(Remains::Nothing);
+        }
         let Some(rows) = self.search.slice(&*self.context.kv)? else { return Ok(Remains::Nothing) };
         let remains = if rows.len() == ROWS_PER_SLICE { Remains::Flood } else { Remains::Cells };
         let mut loaded = 0;
@@ -77,8 +81,8 @@ impl Leader {
             if !self.dispatch.is_refilling() && self.search.end_refill_at(&key) {
                 return Ok(Remains::Nothing);
             }
-            if loaded == LOADS_PER_SLICE {
-                // Some runs are large, and other tasks of the node have to get their turn.
+            if loaded == LOADS_PER_SLICE || self.dispatch.is_busy(tasks_max) {
+                // Some runs are large, and other tasks of the node have to get their turn; or offers have to be made first.
                 self.search.return_to(key);
                 return Ok(Remains::Flood);
             }

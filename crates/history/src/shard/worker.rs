@@ -1,7 +1,7 @@
 //! Workflow tasks: handed out, completed, failed.
 
 use api::internal::{
-    HistoryPageToken, RespondWorkflowTaskCompleted, RespondWorkflowTaskFailed, StartWorkflowTask,
+    DemandTasks, HistoryPageToken, RespondWorkflowTaskCompleted, RespondWorkflowTaskFailed, StartWorkflowTask,
     StickyQueueUnavailable, TaskKind, TaskRef, WorkflowTaskToken,
 };
 use base::{Reached, Timestamp};
@@ -50,7 +50,7 @@ impl Leader {
     pub(super) fn started_run(&mut self, kind: TaskKind, task: &TaskRef) -> Result<Option<RunKey>, Fault> {
         let run = run_of(task);
         let run = self.cache.own_key(&run).cloned().unwrap_or(run);
-        self.dispatch.started(&run, kind, task);
+        self.dispatch.forget(&run, kind, task);
         self.find(&run)
     }
 
@@ -106,6 +106,11 @@ impl Leader {
             return Err(error::rejected(rejection).into());
         }
         Ok(Answer::message(&RespondWorkflowTaskFailedResponse::default()))
+    }
+
+    pub(super) fn demand_tasks(&mut self, request: DemandTasks) -> Result<Answer, Fault> {
+        self.dispatch.on_demands(request)?;
+        Ok(Answer::Response(api::internal::HistoryResponse::default()))
     }
 
     /// No worker listens on the sticky queue: the task goes to the normal one. Nothing is

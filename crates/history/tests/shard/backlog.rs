@@ -74,7 +74,7 @@ fn a_backlog_is_counted_right_after_all_its_rows_were_read_again() {
             complete_one(life).await;
             if left % 50 == 25 {
                 life.matching.lose();
-                tokio::time::sleep(2 * world.config.partition_check).await;
+                tokio::time::sleep(2 * world.config.lease_check).await;
             }
             // The task with which a shard learns of the loss is found again, too.
             let counted = counted(life).await;

@@ -144,7 +144,7 @@ fn a_backlog_is_not_sent_again_and_again_to_a_queue_that_is_full() {
         let before = life.matching.refused();
         tokio::time::sleep(Duration::from_secs(10)).await;
         let idle = life.matching.refused() - before;
-        assert!(idle <= 2 * 100, "{idle} were refused, while two shards asked ten times a second");
+        assert_eq!(idle, 0);
         for taken in 0..TASKS {
             life.client.poll_workflow(QUEUE).await;
             if taken < 100 {

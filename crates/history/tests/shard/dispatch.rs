@@ -39,7 +39,7 @@ fn tasks_that_matching_lost_in_silence_are_offered_again() {
 #[test]
 fn a_partition_that_does_not_answer_is_asked_again_at_once() {
     let world = World::new();
-    let interval = world.config.partition_check;
+    let interval = world.config.lease_check;
     world.live(async |life| {
         life.client.start("w1").await;
         while life.matching.offered() < 1 {

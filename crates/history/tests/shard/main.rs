@@ -24,6 +24,7 @@ mod histories;
 mod pace;
 mod pages;
 mod queries;
+mod queues;
 mod reset_children;
 mod resets;
 mod retention;

@@ -2,16 +2,18 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Mutex;
+use std::time::Duration;
 
 use api::Error;
+use api::internal::demand_tasks::Demand;
 use api::internal::matching_request::Request;
 use api::internal::matching_response::Response;
 use api::internal::{
-    DispatchQueryResponse, MatchingRequest, MatchingResponse, OfferTasksResponse, PartitionKey, ShardBacklog, TaskKind,
-    TaskRef,
+    DemandTasks, DispatchQueryResponse, HistoryRequest, MatchingRequest, MatchingResponse, OfferTasks,
+    OfferTasksResponse, PartitionKey, ShardBacklog, TaskKind, TaskRef, history_request,
 };
 use async_trait::async_trait;
-use cluster::{FusedTask, MatchingService, Poll, Reservation};
+use cluster::{FusedTask, MatchingService, Poll, Reservation, Router};
 use prost::Message;
 use temporalio_protos::temporal::api::workflowservice::v1::{
     PollWorkflowTaskQueueResponse, RespondQueryTaskCompletedRequest,
@@ -26,6 +28,7 @@ type Querier =
 pub(crate) struct FakeMatching {
     state: Mutex<State>,
     changed: Notify,
+    demanded: Notify,
 }
 
 #[derive(Default)]
@@ -36,8 +39,19 @@ struct State {
     taken_back: Vec<FusedTask>,
     /// Tasks that a queue takes before it refuses; none is no limit.
     window: Option<usize>,
+    /// A queue for which there is none.
+    exempt: String,
     offered: usize,
     refused: usize,
+    /// With tasks or without.
+    offers: usize,
+    /// It gives no leases and demands nothing, as before there were any.
+    is_old: bool,
+    /// What is sent to the shards that wait for room, by queue, kind and shard.
+    held: BTreeMap<(String, i32, u32), HistoryRequest>,
+    demands: VecDeque<HistoryRequest>,
+    /// The shard whose task was accepted last.
+    served: u32,
     /// How often everything was lost.
     losses: u64,
     /// Questions that get no answer, since the node is starting.
@@ -48,11 +62,71 @@ struct State {
     added: [u64; 5],
 }
 
+impl State {
+    fn offer(&mut self, partition: PartitionKey, offer: OfferTasks) -> OfferTasksResponse {
+        self.added.iter_mut().zip(&offer.added).for_each(|(all, added)| *all += added);
+        let window = self.window.filter(|_| partition.task_queue != self.exempt);
+        let queue = self.queues.entry((partition.task_queue.clone(), partition.kind)).or_default();
+        let name = |task: &TaskRef| (task.run_id.clone(), task.scheduled_event_id, task.stamp);
+        offer.withdrawn.iter().for_each(|withdrawn| queue.retain(|task| name(task) != name(withdrawn)));
+        let room = window.unwrap_or(usize::MAX).saturating_sub(queue.len());
+        let (accepted, refused) = offer.tasks.split_at(offer.tasks.len().min(room));
+        queue.extend(accepted.iter().cloned());
+        (self.offered, self.refused) = (self.offered + accepted.len(), self.refused + refused.len());
+        self.offers += 1;
+        self.served = if accepted.is_empty() { self.served } else { offer.shard_id };
+        let alone = |task: &TaskRef| ShardBacklog { priority_key: 0, count: 1, oldest: task.scheduled_time };
+        let told: Vec<_> = refused.iter().map(alone).chain(offer.backlog).collect();
+        let credit = u32::try_from(room - accepted.len()).unwrap_or(u32::MAX);
+        let is_held = !self.is_old && credit == 0 && !told.is_empty();
+        self.backlogs.insert((partition.task_queue.clone(), offer.shard_id), told);
+        let PartitionKey { namespace_id, task_queue, kind, sticky, .. } = partition;
+        let place = (task_queue.clone(), kind, offer.shard_id);
+        self.held.remove(&place);
+        if credit > 0 {
+            self.make_room(&task_queue, kind);
+        } else if is_held {
+            let is_of_activities = kind == i32::from(TaskKind::Activity);
+            let demands = vec![Demand { namespace_id, task_queue, is_of_activities, sticky, room: 1 }];
+            let request = Some(history_request::Request::DemandTasks(DemandTasks { tenure: offer.tenure, demands }));
+            self.held.insert(place, HistoryRequest { cell: offer.cell, request, ..HistoryRequest::default() });
+        }
+        let (accepted, generation) = (u32::try_from(accepted.len()).unwrap(), self.losses + 1);
+        OfferTasksResponse { accepted, credit, generation, is_held, lease: if self.is_old { 0 } else { generation } }
+    }
+
+    /// All who wait for it may try, and take turns at being the first.
+    fn make_room(&mut self, queue: &str, kind: i32) {
+        let mut waiting: Vec<_> = self.held.extract_if(.., |place, _| place.0 == queue && place.1 == kind).collect();
+        waiting.sort_by_key(|(place, _)| place.2 == self.served);
+        self.demands.extend(waiting.into_iter().map(|(_, demand)| demand));
+    }
+}
+
 impl FakeMatching {
+    /// Never ends.
+    pub(crate) async fn send_demands(&self, router: Router) {
+        loop {
+            let Some(demand) = self.state.lock().unwrap().demands.pop_front() else {
+                self.demanded.notified().await;
+                continue;
+            };
+            router.history(Box::new(demand), Instant::now() + Duration::from_secs(10)).await.unwrap();
+        }
+    }
+
+    pub(crate) fn be_old(&self) {
+        self.state.lock().unwrap().is_old = true;
+    }
+
+    pub(crate) fn offers(&self) -> usize {
+        self.state.lock().unwrap().offers
+    }
+
     /// The node that has the queues starts anew, and nobody notices.
     pub(crate) fn lose(&self) {
         let mut state = self.state.lock().unwrap();
-        state.queues.clear();
+        (state.queues, state.held, state.backlogs) = Default::default();
         state.losses += 1;
     }
 
@@ -90,7 +164,11 @@ impl FakeMatching {
     }
 
     pub(crate) fn try_take(&self, queue: &str, kind: i32) -> Option<TaskRef> {
-        self.state.lock().unwrap().queues.get_mut(&(queue.to_owned(), kind))?.pop_front()
+        let mut state = self.state.lock().unwrap();
+        let task = state.queues.get_mut(&(queue.to_owned(), kind)).and_then(VecDeque::pop_front);
+        state.make_room(queue, kind);
+        self.demanded.notify_one();
+        task
     }
 
     pub(crate) fn answer_queries(
@@ -115,6 +193,10 @@ impl FakeMatching {
         self.state.lock().unwrap().window = Some(window);
     }
 
+    pub(crate) fn exempt(&self, queue: &str) {
+        self.state.lock().unwrap().exempt = queue.to_owned();
+    }
+
     pub(crate) fn refused(&self) -> usize {
         self.state.lock().unwrap().refused
     }
@@ -135,27 +217,9 @@ impl MatchingService for FakeMatching {
                 return Err(Error::Unavailable("the node is starting".into()));
             }
             Request::Offer(offer) => {
-                state.added.iter_mut().zip(&offer.added).for_each(|(all, added)| *all += added);
-                let window = state.window.unwrap_or(usize::MAX);
-                let generation = state.losses + 1;
-                let queue = state.queues.entry((partition.task_queue.clone(), partition.kind)).or_default();
-                let name = |task: &TaskRef| (task.run_id.clone(), task.scheduled_event_id, task.stamp);
-                offer.withdrawn.iter().for_each(|withdrawn| queue.retain(|task| name(task) != name(withdrawn)));
-                let room = window.saturating_sub(queue.len());
-                let accepted = offer.tasks.len().min(room);
-                let refused = offer.tasks.len() - accepted;
-                queue.extend(offer.tasks[..accepted].iter().cloned());
-                if !offer.tasks.is_empty() {
-                    let alone =
-                        |task: &TaskRef| ShardBacklog { priority_key: 0, count: 1, oldest: task.scheduled_time };
-                    let told = offer.tasks[accepted..].iter().map(alone).chain(offer.backlog).collect();
-                    state.backlogs.insert((partition.task_queue, offer.shard_id), told);
-                }
-                let credit = u32::try_from(room - accepted).unwrap_or(u32::MAX);
-                state.offered += accepted;
-                state.refused += refused;
                 self.changed.notify_waiters();
-                Response::Offer(OfferTasksResponse { accepted: u32::try_from(accepted).unwrap(), credit, generation })
+                self.demanded.notify_one();
+                Response::Offer(state.offer(partition, offer))
             }
             Request::DispatchQuery(query) => {
                 let task = PollWorkflowTaskQueueResponse::decode(query.task).expect("a poll response");

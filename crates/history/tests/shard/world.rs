@@ -163,6 +163,8 @@ impl World {
         router.serve_history(Arc::new(handle.clone()));
         router.serve_matching(matching.clone());
         router.serve_visibility(Arc::new(Lists(VisibleRows::new(Arc::new(self.kv.clone())))));
+        let (demanding, to_shards) = (Arc::clone(&matching), router.clone());
+        tasks.spawn(async move { demanding.send_demands(to_shards).await });
         let shutdown = CancellationToken::new();
         tasks.spawn(service.run(shutdown.clone()));
         let namespace = node.namespaces().by_name("default").unwrap();

@@ -4,7 +4,6 @@ use proptest::prelude::*;
 
 use super::*;
 
-const TASKS_MAX: usize = 8;
 const STICKY_WINDOW: Duration = Duration::from_secs(10);
 
 type Matcher = Partition<u64, u64, u64>;
@@ -17,7 +16,7 @@ fn at(seconds: u64) -> Duration {
 const RATE: f64 = 1000.0;
 
 fn matcher(sticky: bool) -> Matcher {
-    Partition::new(Settings { sticky_window: sticky.then_some(STICKY_WINDOW), tasks_max: TASKS_MAX, rate: RATE })
+    Partition::new(Settings { sticky_window: sticky.then_some(STICKY_WINDOW), rate: RATE })
 }
 
 fn task(number: u64) -> Task<u64, u64> {
@@ -54,11 +53,9 @@ fn the_oldest_poller_gets_the_oldest_task() {
 }
 
 #[test]
-fn a_query_goes_before_tasks_even_when_the_window_is_full() {
+fn a_query_goes_before_tasks() {
     let mut m = matcher(false);
-    let tasks = 1..=TASKS_MAX as u64;
-    run(&mut m, tasks.map(|number| (0, Input::Offer(task(number)))).collect());
-    assert_eq!(run(&mut m, vec![(0, Input::Offer(task(90)))]), [Output::Refused(90)]);
+    run(&mut m, vec![(0, Input::Offer(urgent(1, 1)))]);
     let query = Task { place: Place { rank: Rank::QUERY, number: 91 }, key: 91, payload: 91 };
     assert_eq!(run(&mut m, vec![(0, Input::Offer(query.clone()))]), []);
     let expected = Output::Match { poller: PollerId(1), payload: 1, task: query };
@@ -85,20 +82,17 @@ fn tasks_go_by_priority_then_by_age() {
 }
 
 #[test]
-fn a_window_full_of_patient_tasks_lets_urgent_ones_in() {
+fn tasks_are_counted_by_rank() {
     let mut m = matcher(false);
-    let tasks = 1..=TASKS_MAX as u64;
-    run(&mut m, tasks.map(|number| (0, Input::Offer(urgent(number, 4)))).collect());
-    assert_eq!(run(&mut m, vec![(0, Input::Offer(urgent(20, 4)))]), [Output::Refused(20)]);
-    assert_eq!(run(&mut m, vec![(0, Input::Offer(urgent(21, 2)))]), []);
-    assert_eq!((m.tasks(), m.credit()), (TASKS_MAX + 1, TASKS_MAX));
+    run(&mut m, [(1, 4), (2, 4), (2, 4), (3, 2)].map(|(number, key)| (0, Input::Offer(urgent(number, key)))).into());
+    assert_eq!([2, 3, 4].map(|rank| m.tasks_of(Rank(rank))), [1, 0, 2]);
     run(&mut m, vec![(0, Input::Withdraw { key: 1 })]);
-    assert_eq!(run(&mut m, vec![(0, Input::Offer(urgent(20, 4)))]), []);
+    assert_eq!(m.tasks_of(Rank(4)), 1);
 }
 
 #[test]
 fn the_rate_holds_tasks_and_pollers_apart_but_not_queries() {
-    let settings = Settings { sticky_window: None, tasks_max: TASKS_MAX, rate: 0.5 };
+    let settings = Settings { sticky_window: None, rate: 0.5 };
     let mut m: Matcher = Partition::new(settings);
     run(&mut m, vec![(0, park(1)), (0, park(2)), (0, park(3))]);
     assert_eq!(run(&mut m, vec![(0, Input::Offer(task(5)))]), [matched(1, 5)]);
@@ -348,13 +342,10 @@ impl Model {
     }
 
     fn task_act(&mut self, act: &Act, now: u64) -> Said {
-        let mut expected = Vec::new();
         let input = match *act {
             Act::Offer(number) => {
-                if !self.knows(number) && self.known() < TASKS_MAX {
+                if !self.knows(number) {
                     self.waiting.push(number);
-                } else if !self.knows(number) {
-                    expected.push(Output::Refused(number));
                 }
                 Input::Offer(task(number))
             }
@@ -382,7 +373,7 @@ impl Model {
             }
         };
         self.waiting.sort_unstable();
-        (input, expected)
+        (input, Vec::new())
     }
 
     fn take_held(&mut self, nth: usize) -> Option<u64> {
@@ -414,7 +405,7 @@ proptest! {
             prop_assert_eq!(out, expected);
             prop_assert_eq!(m.tasks(), model.known());
             prop_assert_eq!(m.backlog(), model.waiting.len() + model.resting.len());
-            prop_assert!(m.backlog() <= m.tasks() && m.tasks() <= TASKS_MAX);
+            prop_assert_eq!(m.tasks_of(Rank::DEFAULT), m.tasks());
             prop_assert!(m.unmatched().count() == model.resting.len() || m.pollers().len() == 0, "a poller and a task side by side");
         }
     }

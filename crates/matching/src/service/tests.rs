@@ -1,5 +1,6 @@
 //! The service against shards that answer by script, on tokio's paused clock.
 
+mod demands;
 mod leaving;
 mod polls;
 mod queries;
@@ -12,6 +13,7 @@ use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Wake, Waker};
 
+use api::internal::demand_tasks::Demand;
 use api::internal::{
     DispatchQuery, DispatchQueryResponse, HistoryResponse, QueryTaskToken, RespondQuery, ShardBacklog, TaskKind,
 };
@@ -48,6 +50,10 @@ struct Shards {
     scripts: Mutex<BTreeMap<String, VecDeque<Script>>>,
     /// Requests in order: `start RUN REQUEST_ID` or `sticky RUN`.
     log: Mutex<Vec<String>>,
+    /// Cell, queue and room of each.
+    demands: Mutex<Vec<(u32, String, u32)>>,
+    /// Demands fail.
+    is_away: AtomicBool,
     release: Notify,
     owned: AtomicBool,
     live: Mutex<Vec<NodeId>>,
@@ -67,6 +73,12 @@ impl Upstream for Shards {
                 let run = sticky.task.unwrap().run_id;
                 self.log.lock().unwrap().push(format!("sticky {run}"));
                 return Ok(HistoryResponse::default());
+            }
+            history_request::Request::DemandTasks(asked) => {
+                let told = |demand: Demand| (request.cell, demand.task_queue, demand.room);
+                self.demands.lock().unwrap().extend(asked.demands.into_iter().map(told));
+                let is_away = self.is_away.load(Ordering::Relaxed);
+                return if is_away { Err(Error::DeadlineExceeded) } else { Ok(HistoryResponse::default()) };
             }
             _ => unreachable!("matching asks for nothing else"),
         };
@@ -155,6 +167,8 @@ async fn with_config<F: Future<Output = ()>>(config: Config, test: impl FnOnce(B
     let shards = Arc::new(Shards {
         scripts: Mutex::default(),
         log: Mutex::default(),
+        demands: Mutex::default(),
+        is_away: AtomicBool::new(false),
         release: Notify::new(),
         owned: AtomicBool::new(true),
         live: Mutex::default(),

@@ -19,7 +19,7 @@ impl Slot {
     }
 
     fn waits_for_time(&self) -> bool {
-        self.matcher.waits_for_time() || self.backlogs.iter().next().is_some() || self.disowned.is_some()
+        self.matcher.waits_for_time() || self.line.waits_for_time() || self.disowned.is_some()
     }
 
     /// Nobody has polled for so long. A query, which would be the first in line, has nobody to offer it again.
@@ -29,24 +29,21 @@ impl Slot {
     }
 
     fn is_idle(&self, since: Duration) -> bool {
-        self.used <= since && self.matcher.pollers().len() == 0 && self.matcher.tasks() == 0
+        self.used <= since && self.matcher.pollers().len() == 0 && self.matcher.tasks() == 0 && self.backlogs.is_empty()
     }
 }
 
 impl State {
-    /// For who has changed a partition without a step.
-    pub(crate) fn watch(&mut self, key: &Key) {
-        if let Some(slot) = self.partitions.get(key) {
-            slot.note_watch(key, &mut self.watched);
-        }
-    }
-
     /// Lets time pass; forgets idle partitions and those that moved long ago.
     pub(crate) fn sweep(&mut self, now: Duration, config: &Config) -> Vec<Effects> {
+        let silent = self.leases.expire(now, config.lease);
+        if !silent.is_empty() {
+            self.forget_shards(&silent);
+        }
         let mut all = Vec::new();
         for key in std::mem::take(&mut self.watched) {
             let Some(slot) = self.partitions.get_mut(&key) else { continue };
-            slot.backlogs.expire(now);
+            slot.line.expire(now);
             let has_moved = slot.disowned.is_some_and(|since| now >= since + config.disowned_keep);
             all.push(self.step(&key, Input::Wake, now));
             if has_moved {
@@ -65,9 +62,8 @@ impl State {
     /// the node. Their shards hear of the loss and offer again what is still wanted. For that they read all that waits,
     /// which is why it is rare.
     fn make_room(&mut self, now: Duration, config: &Config) -> Vec<Effects> {
-        let is_scarce = |count: usize, max: usize| count >= max - max / 4;
         let is_needed =
-            is_scarce(self.partitions.len(), config.partitions_max) || is_scarce(self.tasks, config.tasks_max);
+            !self.room.loads_for_offers(self.partitions.len()) || self.tasks >= config.tasks_max - config.tasks_max / 4;
         if !is_needed || now < self.cleared + config.idle_unload {
             return Vec::new();
         }
@@ -85,5 +81,8 @@ impl State {
             // An idle one is not among the wakes: those have a task and a poller.
             !now.checked_sub(config.idle_unload).is_some_and(|since| slot.is_idle(since))
         });
+        if self.room.loads_for_offers(2 * self.partitions.len()) {
+            self.leases.recall_turned_away();
+        }
     }
 }

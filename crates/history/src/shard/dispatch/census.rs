@@ -35,7 +35,8 @@ struct Sides {
 
 #[derive(Default)]
 pub(super) struct Census {
-    queues: BTreeMap<Arc<QueueKey>, BTreeMap<PriorityLevel, Sides>>,
+    /// Most have tasks of one priority, and there may be very many.
+    queues: BTreeMap<Arc<QueueKey>, Vec<(PriorityLevel, Sides)>>,
     /// Where the search has last found a task in this round. All of that cell counts as passed.
     reached: Option<Cell>,
 }
@@ -46,7 +47,12 @@ impl Census {
         if self.queues.len() >= queues_max && !self.queues.contains_key(queue) {
             return;
         }
-        let sides = self.queues.entry(Arc::clone(queue)).or_default().entry(task.priority()).or_default();
+        let all = self.queues.entry(Arc::clone(queue)).or_insert_with(|| Vec::with_capacity(1));
+        let index = all.iter().position(|(priority, _)| *priority == task.priority()).unwrap_or_else(|| {
+            all.push((task.priority(), Sides::default()));
+            all.len() - 1
+        });
+        let sides = &mut all[index].1;
         let side = if Some(task.key.run.workflow.cell) <= self.reached { &mut sides.passed } else { &mut sides.ahead };
         *side = side.and(Count { tasks: 1, oldest: Some(task.scheduled_time) });
     }
@@ -54,9 +60,8 @@ impl Census {
     /// The search has come to a task that is in the rows only. Should it stay there, it is added again.
     pub(super) fn find(&mut self, queue: &QueueKey, task: &Waiting) {
         self.reached = Some(task.key.run.workflow.cell);
-        let Some(Sides { ahead, .. }) = self.queues.get_mut(queue).and_then(|all| all.get_mut(&task.priority())) else {
-            return;
-        };
+        let mut all = self.queues.get_mut(queue).into_iter().flatten();
+        let Some((_, Sides { ahead, .. })) = all.find(|(priority, _)| *priority == task.priority()) else { return };
         *ahead = if ahead.tasks > 1 { Count { tasks: ahead.tasks - 1, ..*ahead } } else { Count::default() };
     }
 
@@ -64,7 +69,7 @@ impl Census {
     pub(super) fn end(&mut self, round: Round) {
         self.reached = None;
         self.queues.retain(|_, priorities| {
-            priorities.retain(|_, sides| {
+            priorities.retain_mut(|(_, sides)| {
                 let Sides { passed, ahead } = mem::take(sides);
                 sides.ahead = if round == Round::Whole { passed } else { passed.and(ahead) };
                 sides.ahead.tasks > 0

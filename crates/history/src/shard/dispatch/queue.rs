@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use api::internal::{ShardBacklog, TaskRef};
 use base::{PriorityLevel, Timestamp};
-use tokio::time::Instant;
 
 use super::census::Count;
 use super::task::Waiting;
@@ -17,7 +16,7 @@ type ByPriority = [u64; PriorityLevel::ALL.len()];
 /// Some tasks of a queue are in the PENDING rows only.
 #[derive(Clone, Copy)]
 pub(super) struct Cut {
-    /// How many stayed here.
+    /// How many stayed here. With none the queue is *dormant*: no row is read for it until matching wants some.
     pub(super) kept: usize,
     /// None of the others is more urgent than this.
     pub(super) priority: PriorityLevel,
@@ -28,6 +27,15 @@ impl Cut {
         other
             .map_or(self, |other| Self { kept: self.kept.min(other.kept), priority: self.priority.min(other.priority) })
     }
+}
+
+/// Why nothing is offered.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Pause {
+    /// Until matching demands tasks.
+    Held,
+    /// Until the next report: the last offer was lost, or refused without a promise.
+    Failed,
 }
 
 #[derive(Default)]
@@ -41,18 +49,21 @@ pub(super) struct Queue {
     pub(super) offered: Option<Vec<Place>>,
     /// For the next offer: no more than matching has accepted, or is being offered.
     pub(super) withdrawn: Vec<TaskRef>,
-    /// Until then only starts of its tasks make another offer worth while.
-    pub(super) blocked_until: Option<Instant>,
-    /// Starts of its tasks since matching last refused some.
-    pub(super) freed: usize,
-    /// For how many more matching may have room, by its answer to the last offer.
+    pub(super) pause: Option<Pause>,
+    /// It waits for its turn among the reports.
+    pub(super) is_listed: bool,
+    /// For how many more matching may have room, by its last word.
     pub(super) room: Option<usize>,
+    /// That word is a demand which came while the offer was under way. It may have overtaken the answer.
+    pub(super) is_demanded: bool,
+    /// How many matching believes to wait here and in the rows.
+    pub(super) told: u64,
     /// Accepted by matching and not started yet, by count.
     pub(super) out: usize,
     /// Under which load of the partition those were accepted.
     pub(super) generation: u64,
-    /// When matching last said anything.
-    pub(super) heard: Option<Instant>,
+    /// As in the last answer; 0 when nothing is promised.
+    pub(super) lease: u64,
     pub(super) cut: Option<Cut>,
 }
 
@@ -62,20 +73,37 @@ impl Queue {
         self.waiting.is_empty()
             && self.withdrawn.is_empty()
             && self.out == 0
+            && self.told == 0
             && self.offered.is_none()
-            && self.blocked_until.is_none()
+            && self.pause.is_none()
+            && !self.is_listed
             && self.cut.is_none()
     }
 
-    /// What is refused was copied and sent in vain. A partition that was full has room for what was started since, of
-    /// this shard and of others; should it take all, a larger offer follows at once.
+    /// Whether something would be lost with the node that has the partition.
+    pub(super) fn relies_on_lease(&self) -> bool {
+        self.out > 0 || self.told > 0 || self.pause == Some(Pause::Held)
+    }
+
+    /// How many tasks the next offer is to have at most. What is refused was copied and sent in vain.
     pub(super) fn worth_offering(&self) -> usize {
-        self.room.map_or(usize::MAX, |room| room.saturating_add(2 * self.freed + 1))
+        if self.pause.is_some() { 0 } else { self.room.map_or(usize::MAX, |room| room.max(1)) }
+    }
+
+    /// Whether matching would hear anything new, with so many in the rows only.
+    pub(super) fn has_news(&self, in_rows: u64) -> bool {
+        self.told != self.waiting.len() as u64 + in_rows
+            || !self.withdrawn.is_empty()
+            || self.added != ByPriority::default()
+    }
+
+    pub(super) fn is_dormant(&self) -> bool {
+        self.cut.is_some_and(|cut| cut.kept == 0)
     }
 
     /// Leaves a new task to the PENDING rows if it comes after some that are there only, and says so.
     pub(super) fn leaves(&mut self, priority: PriorityLevel) -> bool {
-        let is_last = self.waiting.last_key_value().is_some_and(|(last, _)| priority >= last.0);
+        let is_last = self.is_dormant() || self.waiting.last_key_value().is_some_and(|(last, _)| priority >= last.0);
         let Some(cut) = self.cut.as_mut().filter(|_| is_last) else { return false };
         cut.priority = cut.priority.min(priority);
         true
@@ -86,9 +114,14 @@ impl Queue {
         self.before(cut) >= cut.kept as u64
     }
 
-    /// Half of what was kept is gone: time to look for the rest.
+    /// Half of what was kept is gone, or nothing was kept and matching has room: time to look for the rest.
     pub(super) fn wants_more(&self) -> bool {
-        self.cut.is_some_and(|cut| self.before(cut) * 2 < cut.kept as u64)
+        self.cut.is_some_and(|cut| self.before(cut) * 2 < cut.kept as u64) || self.is_dormant() && self.pause.is_none()
+    }
+
+    /// Whether it is to get some when rows are read anyway.
+    pub(super) fn takes_more(&self) -> bool {
+        self.wants_more() || self.cut.is_some_and(|cut| !self.has_enough(cut))
     }
 
     /// How many wait that no task in the rows is more urgent than.
@@ -105,6 +138,18 @@ impl Queue {
         let task = self.waiting.remove(place)?;
         self.counts[place.0.index()] -= 1;
         Some(task)
+    }
+
+    /// Returns the least urgent of those beyond `share`, the newest first.
+    pub(super) fn cut_to(&mut self, share: usize) -> Option<Waiting> {
+        let place = *self.waiting.keys().next_back().filter(|_| self.waiting.len() > share)?;
+        self.cut = Some(Cut { kept: share, priority: place.0 }.and(self.cut));
+        let task = self.remove(&place);
+        if self.waiting.is_empty() {
+            // An empty map keeps its last node, which is larger than all else here.
+            self.waiting = BTreeMap::new();
+        }
+        task
     }
 
     pub(super) fn count_added(&mut self, priority: PriorityLevel) {

@@ -1,6 +1,7 @@
 //! A task as its shard keeps it. A backlog has a hundred thousand, so each shares its ids with the key of its run, and
 //! gets strings of its own only when it is offered.
 
+use api::internal::demand_tasks::Demand;
 use api::internal::{PartitionKey, TaskKind, TaskRef};
 use base::{NamespaceId, PriorityLevel, Timestamp};
 use execution::workflow::{ActivityTaskRef, Task, WorkflowTaskRef};
@@ -26,6 +27,12 @@ impl QueueKey {
             Task::Errand(errand) => unreachable!("{errand:?} does not go to a worker"),
         };
         Self { namespace_id: run.workflow.namespace_id.clone(), task_queue: task_queue.clone(), kind, is_sticky }
+    }
+
+    pub(super) fn demanded(demand: Demand) -> Self {
+        let Demand { namespace_id, task_queue, is_of_activities, sticky, .. } = demand;
+        let kind = if is_of_activities { TaskKind::Activity } else { TaskKind::Workflow };
+        Self { namespace_id: namespace_id.as_str().into(), task_queue, kind, is_sticky: sticky }
     }
 
     pub(in crate::shard) fn partition(&self) -> PartitionKey {

@@ -175,8 +175,8 @@ async fn a_partition_that_only_seemed_to_move_still_has_its_tasks() {
 
 #[tokio::test(start_paused = true)]
 async fn a_node_full_of_tasks_that_nobody_wants_has_room_for_what_a_poller_waits_for() {
-    with_config(Config { tasks_max: 3, ..Config::default() }, |bed| async move {
-        assert_eq!(bed.offer(WF, false, &["r1", "r2", "r3"]).await.accepted, 3);
+    with_config(Config { tasks_max: 6, ..Config::default() }, |bed| async move {
+        assert_eq!(bed.offer(WF, false, &["r1", "r2", "r3", "r5"]).await.accepted, 3);
         assert_eq!(bed.offer(ACT, false, &["r4"]).await.accepted, 0);
         let poll = bed.poll(ACT, false, "a").await;
         assert_eq!(bed.offer(ACT, false, &["r4"]).await.accepted, 1);

@@ -6,13 +6,13 @@ use super::*;
 async fn a_parked_poll_gets_the_offered_task_and_a_late_one_the_waiting_task() {
     with_service(|bed| async move {
         let poll = bed.poll(WF, false, "a").await;
-        let OfferTasksResponse { accepted, credit, generation } = bed.offer(WF, false, &["r1", "r2"]).await;
-        assert_eq!((accepted, credit), (2, 1));
+        let first = bed.offer(WF, false, &["r1", "r2"]).await;
+        assert_eq!((first.accepted, first.credit), (2, 1));
         assert_eq!(answer(poll).await, "r1");
         assert_eq!(answer(bed.poll(WF, false, "a").await).await, "r2");
         assert_eq!(
             bed.offer(WF, false, &["r3", "r4", "r5", "r6"]).await,
-            OfferTasksResponse { accepted: 3, credit: 0, generation }
+            OfferTasksResponse { accepted: 3, credit: 0, ..first }
         );
         assert_eq!(bed.log(), ["start r1", "start r2"]);
     })

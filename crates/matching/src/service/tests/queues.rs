@@ -37,13 +37,13 @@ async fn idle_partitions_are_forgotten() {
 
 #[tokio::test(start_paused = true)]
 async fn queues_that_nobody_polls_give_way_when_room_runs_out() {
-    for config in [Config { partitions_max: 2, ..Config::default() }, Config { tasks_max: 2, ..Config::default() }] {
+    for config in [Config { partitions_max: 4, ..Config::default() }, Config { tasks_max: 4, ..Config::default() }] {
         with_config(config, |bed| async move {
             let deserted = bed.offer(ACT, false, &["r1"]).await.generation;
             let served = bed.offer(WF, false, &["r2"]).await.generation;
             pass(300).await;
             assert_eq!(answer(bed.poll(WF, false, "a").await).await, "r2");
-            bed.offer(WF, false, &["r3"]).await;
+            bed.offer(WF, false, &["r3", "r3a"]).await;
             assert_eq!(bed.offer(ACT, false, &[]).await.generation, deserted);
             pass(120).await;
             assert_ne!(bed.offer(ACT, false, &[]).await.generation, deserted, "its shard hears of it");
@@ -183,7 +183,7 @@ async fn backlogs_count_what_the_shards_keep_until_they_are_silent() {
         assert_eq!(told.task_queue_status.as_ref().unwrap().backlog_count_hint, 43);
         // The urgent one goes first.
         assert_eq!(answer(bed.poll(WF, false, "a").await).await, "x");
-        pass(6).await;
+        pass(Config::default().lease.as_secs() + 1).await;
         assert_eq!(described(&bed, WF).await.stats.unwrap().approximate_backlog_count, 3);
     })
     .await;
