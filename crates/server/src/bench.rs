@@ -128,6 +128,9 @@ struct Args {
     /// Workflows of `start` sleep for so long before they get their first task.
     #[arg(long, value_parser = duration)]
     start_delay: Option<Duration>,
+    /// Task queues that take turns in `start` and `drain`.
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
+    queues: u64,
     /// Processes of the server whose CPU time and memory are measured.
     #[arg(long, value_delimiter = ',')]
     server_pid: Vec<u32>,

@@ -39,6 +39,8 @@ pub(crate) enum Part {
     Outage,
     /// A million tasks in one queue.
     Backlog,
+    /// Tasks that wait in very many queues.
+    Queues,
     /// Ten million open workflows.
     Open,
 }
@@ -85,6 +87,7 @@ pub(crate) fn bench(parts: &[Part], pairs: u32, binary: Option<PathBuf>) -> Resu
             }
             Part::Outage => ("outage.py", None),
             Part::Backlog => ("aging.py", Some("backlog".into())),
+            Part::Queues => ("queues.py", None),
             Part::Open => ("aging.py", Some("open".into())),
         };
         let mut python = Command::new("python3");

@@ -26,7 +26,7 @@ impl Remote {
             namespace: self.namespace.clone(),
             workflow_id: self.workflow_id(number),
             workflow_type: request.workflow_type.or_else(|| Some(WorkflowType { name: "bench".to_owned() })),
-            task_queue: Some(normal_queue(&self.queue())),
+            task_queue: Some(normal_queue(&self.queue_of(number))),
             identity: self.identity(),
             request_id: SystemEntropy.uuid(),
             ..request
@@ -50,17 +50,17 @@ impl Remote {
         Ok(())
     }
 
-    /// Completes the one whose task is next in the queue.
-    pub(super) async fn complete_next(&self, deadline: Instant) -> Result<(), Status> {
+    /// Completes the one whose task is next in the queue of that operation.
+    pub(super) async fn complete_next(&self, number: u64, deadline: Instant) -> Result<(), Status> {
         let request = PollWorkflowTaskQueueRequest {
             namespace: self.namespace.clone(),
-            task_queue: Some(normal_queue(&self.queue())),
+            task_queue: Some(normal_queue(&self.queue_of(number))),
             identity: self.identity(),
             ..Default::default()
         };
         let task: PollWorkflowTaskQueueResponse = self.persist("PollWorkflowTaskQueue", request, deadline).await?;
         if task.task_token.is_empty() {
-            return Err(Status::not_found(format!("no task came from {}", self.queue())));
+            return Err(Status::not_found(format!("no task came from {}", self.queue_of(number))));
         }
         let request = RespondWorkflowTaskCompletedRequest {
             task_token: task.task_token,

@@ -93,7 +93,7 @@ impl Load {
             Plan::Signals => self.signal(ticket.number, deadline).await,
             Plan::Nothing => self.start(ticket.number, deadline).await,
             Plan::Calls(Call::Greet) => self.remote.greet(deadline).await,
-            Plan::Calls(Call::Drain) => self.remote.complete_next(deadline).await,
+            Plan::Calls(Call::Drain) => self.remote.complete_next(ticket.number, deadline).await,
             Plan::Calls(Call::History(workflows)) => self.remote.read_any(workflows, deadline).await,
             Plan::Activities { .. } | Plan::Timer { .. } => self.round_trip(ticket.number, deadline).await,
         };

@@ -16,7 +16,7 @@ const STARTERS: &[Scenario] = &[Activities, OneAtATime, Signals, Soak, Start, Ti
 const WORKERS: &[Scenario] = &[Activities, OneAtATime, Signals, Soak, Timers];
 
 /// Which scenarios heed an option. All heed those that are not named here.
-const HEEDED: [(&str, &[Scenario]); 18] = [
+const HEEDED: [(&str, &[Scenario]); 19] = [
     ("concurrency", TIMED),
     ("rate", LOADS),
     ("activities", &[Activities, OneAtATime, Soak]),
@@ -33,6 +33,7 @@ const HEEDED: [(&str, &[Scenario]); 18] = [
     ("verify_max", STARTERS),
     ("leave_open", &[Start]),
     ("start_delay", &[Start]),
+    ("queues", &[Drain, Start]),
     ("server_data", &[Soak]),
     ("chart", &[Soak]),
 ];

@@ -34,6 +34,7 @@ pub(super) struct Remote {
     pub namespace: String,
     /// Names of everything this run makes begin with it.
     pub prefix: String,
+    queues: u64,
     /// How many there were of each, and what the first one said.
     errors: Mutex<BTreeMap<String, (u64, String)>>,
 }
@@ -59,6 +60,7 @@ impl Remote {
             retries_max: *retries,
             namespace: namespace.clone(),
             prefix: prefix.to_owned(),
+            queues: args.queues,
             errors: Mutex::default(),
         })
     }
@@ -74,6 +76,11 @@ impl Remote {
 
     pub(super) fn queue(&self) -> String {
         format!("{}-queue", self.prefix)
+    }
+
+    /// Of that operation, where there may be several.
+    pub(super) fn queue_of(&self, number: u64) -> String {
+        if self.queues == 1 { self.queue() } else { format!("{}-{}", self.queue(), number % self.queues) }
     }
 
     pub(super) fn workflow_id(&self, number: u64) -> String {

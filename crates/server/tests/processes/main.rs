@@ -1,5 +1,6 @@
 //! The binary as users run it: real processes, real ports, real files.
 
+mod backlogs;
 mod batches;
 mod configuration;
 mod dynamic;
