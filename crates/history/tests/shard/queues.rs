@@ -124,6 +124,18 @@ fn queues_that_a_shard_had_to_forget_are_found_again() {
 }
 
 #[test]
+fn a_new_leader_offers_to_each_queue_in_one_pass_however_many_they_are() {
+    let world = world();
+    world.live(async |life| fill(life, 5 * QUEUES).await);
+    world.live(async |life| {
+        life.matching.limit(1);
+        sleep(AT_ONCE).await;
+        assert_eq!(life.matching.offered(), 5 * QUEUES);
+        assert!(life.matching.offers() <= 5 * QUEUES * TASKS, "{}", life.matching.offers());
+    });
+}
+
+#[test]
 fn one_question_finds_out_that_all_of_them_were_lost() {
     let world = world();
     world.live(async |life| {

@@ -211,3 +211,24 @@ impl Dispatch {
         self.next_reports = Some(Instant::now());
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use api::internal::demand_tasks::Demand;
+
+    use super::*;
+
+    #[test]
+    fn a_demand_that_has_overtaken_the_answer_counts() {
+        let (mut dispatch, demand) = (Dispatch::new(7), Demand { room: 5, ..Demand::default() });
+        let key = Arc::new(QueueKey::demanded(demand.clone()));
+        dispatch.queues.entry(Arc::clone(&key)).or_default().offered = Some(Vec::new());
+        assert!(dispatch.on_demands(DemandTasks { tenure: 6, demands: vec![demand.clone()] }).is_err());
+        dispatch.on_demands(DemandTasks { tenure: 7, demands: vec![demand] }).unwrap();
+        let worth_offering = [(); 2].map(|()| {
+            dispatch.on_answer(&key, OfferTasksResponse { is_held: true, ..OfferTasksResponse::default() });
+            dispatch.queues[&key].worth_offering()
+        });
+        assert_eq!(worth_offering, [5, 0]);
+    }
+}
