@@ -233,6 +233,11 @@ impl<P, K: Ord + Clone, T> Partition<P, K, T> {
         self.counts[usize::from(rank.0)]
     }
 
+    /// Tasks that are put aside.
+    pub(crate) fn resting(&self) -> usize {
+        self.resting.len()
+    }
+
     pub(crate) fn knows(&self, key: &K) -> bool {
         self.known.contains_key(key)
     }

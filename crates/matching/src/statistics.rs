@@ -1,5 +1,5 @@
 //! What `DescribeTaskQueue` tells about a partition: rates and recent pollers. Who gets
-//! which task does not depend on them; the advice to add pollers does.
+//! which task does not depend on them; the advice to add pollers does, and how many tasks are demanded.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -48,6 +48,12 @@ impl Rates {
 
     pub(crate) fn all(&self, now: Duration) -> f64 {
         self.0.iter().map(|rate| rate.at(now)).sum()
+    }
+
+    /// How many there were, old ones fading out.
+    #[expect(clippy::cast_sign_loss, reason = "no rate is negative")]
+    pub(crate) fn lately(&self, rank: Rank, now: Duration) -> usize {
+        (self.of(rank, now) * RATE_WINDOW.as_secs_f64()).round() as usize
     }
 
     pub(crate) fn of(&self, rank: Rank, now: Duration) -> f64 {

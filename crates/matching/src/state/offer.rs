@@ -19,7 +19,7 @@ use crate::{Config, count};
 const POLLED: Duration = Duration::from_secs(10);
 /// Of a queue that is polled, on a node that is full.
 const WINDOW_MIN: usize = 16;
-/// A demand waits for room for so many tasks, or for a quarter of a small window.
+/// So many tasks are wanted at hand in any case. A demand waits for room for as many, or for a quarter of what is wanted.
 const DEMANDED_MIN: usize = 32;
 
 /// What a node has.
@@ -66,11 +66,15 @@ impl Slot {
         self.window(key, windows, now).saturating_sub(self.matcher.tasks_of(rank))
     }
 
-    /// Gives the room that there is to those in line.
+    /// Gives room to those in line, for about as many tasks as were taken lately: a shard may have to read all its
+    /// rows for each demand.
     pub(super) fn demand(&mut self, key: &Key, windows: Windows, leases: &mut Leases, now: Duration) {
         while let Some(rank) = self.line.first() {
-            let tasks_min = (self.window(key, windows, now) / 4).clamp(1, DEMANDED_MIN);
-            let room = self.room(key, rank, windows, now);
+            let window = self.window(key, windows, now);
+            let wanted = self.dispatched.lately(rank, now).max(DEMANDED_MIN).min(window);
+            let tasks_min = (wanted / 4).clamp(1, DEMANDED_MIN);
+            // The shards of those that rest may be away for long.
+            let room = (wanted + self.matcher.resting()).min(window).saturating_sub(self.matcher.tasks_of(rank));
             let Some((shard, tasks)) = self.line.grant(room, tasks_min, now) else { return };
             leases.demand(shard, key, tasks);
         }

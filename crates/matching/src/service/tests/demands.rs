@@ -91,15 +91,33 @@ async fn urgent_tasks_pass_a_full_window_and_its_line() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_large_window_is_filled_in_pieces_that_are_worth_a_message() {
-    with_config(Config::default(), |bed| async move {
-        assert_eq!(shard(&bed, 1).gets(0..1001, 0).await, (1000, true));
-        for _ in 0..31 {
+async fn as_many_are_demanded_as_were_taken_lately() {
+    // With a pause, what was taken before it does not count.
+    for (pause, taken, room) in [(0, 516, 32), (10, 976, 8)] {
+        with_config(Config::default(), |bed| async move {
+            let one = shard(&bed, 1);
+            assert_eq!(one.gets(0..1001, 0).await, (1000, true));
+            for _ in 1..taken {
+                take(&bed).await;
+                pass(pause).await;
+                one.lease().await;
+            }
+            assert_eq!(demanded(&bed).await, []);
             take(&bed).await;
-        }
-        assert_eq!(demanded(&bed).await, []);
-        take(&bed).await;
-        assert_eq!(demanded(&bed).await, [(1, 32)]);
+            assert_eq!(demanded(&bed).await, [(1, room)]);
+        })
+        .await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn tasks_of_a_shard_that_is_away_do_not_stop_the_line() {
+    with_config(Config { tasks_max: 200, ..Config::default() }, |bed| async move {
+        shard(&bed, 1).offer(0..100, 0).await;
+        assert_eq!(shard(&bed, 2).gets(0..1, 0).await, (0, true));
+        (0..100).for_each(|number| bed.script(&format!("1-{number}"), [Script::Fail(Error::DeadlineExceeded)]));
+        let _poll = bed.poll(WF, false, "a").await;
+        assert_eq!(demanded(&bed).await, [(2, 8)]);
     })
     .await;
 }
@@ -172,7 +190,7 @@ async fn queues_that_nobody_polls_get_half_of_the_room_and_the_others_some_in_an
             one.lease().await;
         }
         let poll = bed.poll(WF, false, "a").await;
-        assert_eq!(demanded(&bed).await, [(1, 1000)], "it was remembered, though it had no task here");
+        assert_eq!(demanded(&bed).await, [(1, 32)], "it was remembered, though it had no task here");
         assert_eq!(one.gets(0..90, 0).await, (50, true));
         assert_eq!(answer(poll).await, "1-0");
         let _parked = bed.poll(ACT, false, "a").await;
