@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpSocket;
 use tokio::time::Instant;
 
 type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
@@ -76,13 +77,29 @@ impl Listener for tokio::net::TcpListener {
     }
 }
 
+/// With as long a backlog as the system allows. When a node starts all workers come at once, and whoever finds it full
+/// tries again only after a second; tokio would ask for 128.
+async fn bind(address: &str) -> io::Result<tokio::net::TcpListener> {
+    let bind_to = |address: SocketAddr| {
+        let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+        socket.set_reuseaddr(true)?;
+        socket.bind(address)?;
+        socket.listen(u16::MAX.into())
+    };
+    let mut bound = Err(io::Error::new(io::ErrorKind::InvalidInput, "the name has no address"));
+    for address in tokio::net::lookup_host(address).await? {
+        bound = bound.or_else(|_| bind_to(address));
+    }
+    bound
+}
+
 impl Net for TcpNet {
     fn listen(&self, address: &str) -> BoxFuture<'static, io::Result<Box<dyn Listener>>> {
         let address = address.to_owned();
         Box::pin(async move {
             let deadline = Instant::now() + PORT_WAIT_MAX;
             loop {
-                match tokio::net::TcpListener::bind(&address).await {
+                match bind(&address).await {
                     Ok(listener) => return Ok(Box::new(listener) as Box<dyn Listener>),
                     Err(error) if error.kind() == io::ErrorKind::AddrInUse && Instant::now() < deadline => {}
                     Err(error) => return Err(error),
@@ -105,6 +122,18 @@ impl Net for TcpNet {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn a_crowd_waits_to_be_accepted() {
+        let allowed = std::fs::read_to_string("/proc/sys/net/core/somaxconn").unwrap();
+        let listener = TcpNet.listen("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        // Beyond the backlog nobody would ever answer. Who has left stays in there.
+        for _ in 0..allowed.trim().parse::<usize>().unwrap().min(500) {
+            std::net::TcpStream::connect_timeout(&address, Duration::from_secs(20)).unwrap();
+        }
+    }
 
     #[test]
     fn hosts_of_addresses() {

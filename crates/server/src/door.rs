@@ -4,8 +4,8 @@
 //!
 //! ```text
 //! accepted ─▶ knocking: TLS? ─▶ first bytes ─▶ let in ─▶ gone
-//!    │           └ silent too long, or the longest silent when too many knock: closed
-//!    └ too many connections: closed
+//!    │           └ silent too long, or the longest silent when another has no room: closed
+//!    └ no room, and all have been let in: closed
 //! ```
 //! One door for the three ports; a stranger is told what the port speaks, and the log who
 //! was refused and why.
@@ -21,11 +21,12 @@ use std::time::Duration;
 
 use base::{Accepted, Io, Listener};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::task::JoinSet;
+use tokio::task::{self, JoinSet};
 use tokio::time::timeout;
 
 use crate::tls;
 use guest::Guest;
+pub(crate) use ledger::Room;
 use ledger::{Ledger, Ticket};
 use refusal::{Refusal, Refusals};
 
@@ -53,8 +54,7 @@ pub(crate) struct DoorConfig {
     pub(crate) port: &'static str,
     pub(crate) protocol: Protocol,
     pub(crate) tls: Option<tls::Port>,
-    pub(crate) connections_max: usize,
-    pub(crate) connections_per_address_max: usize,
+    pub(crate) room: Room,
 }
 
 pub(crate) struct Door {
@@ -63,30 +63,35 @@ pub(crate) struct Door {
     ledger: Arc<Ledger>,
     refusals: Arc<Refusals>,
     knocking: JoinSet<Option<Accepted>>,
+    /// Until this one has given way, there is one too many, and no more are accepted.
+    giving_way: Option<task::Id>,
 }
 
 impl Door {
     pub(crate) fn new(listener: Box<dyn Listener>, config: DoorConfig) -> Self {
         Self {
             listener,
-            ledger: Ledger::new(config.connections_max, config.connections_per_address_max),
+            ledger: Ledger::new(config.room.clone()),
             refusals: Arc::new(Refusals::new(config.port)),
             config: Arc::new(config),
             knocking: JoinSet::new(),
+            giving_way: None,
         }
     }
 
     fn knock(&mut self, accepted: Accepted) {
         let Accepted { io, address, .. } = accepted;
-        let ticket = match self.ledger.enter(address.ip()) {
-            Ok(ticket) => ticket,
+        let (ticket, gives_way) = match self.ledger.enter(address.ip()) {
+            Ok(entered) => entered,
             Err(reason) => return self.refusals.log(address, reason),
         };
         let id = ticket.id();
         let introduced = introduce(io, address, ticket, Arc::clone(&self.config), Arc::clone(&self.refusals));
-        let handle = self.knocking.spawn(introduced);
-        if self.ledger.knocks(id, handle) {
-            self.refusals.log(address, "too many that say nothing: the one that was silent longest is closed");
+        self.ledger.knocks(id, self.knocking.spawn(introduced));
+        if let Some(task) = gives_way {
+            task.abort();
+            self.giving_way = Some(task.id());
+            self.refusals.log(address, "too many connections: the one that was silent longest is closed for this one");
         }
     }
 }
@@ -102,13 +107,15 @@ impl Listener for Door {
             loop {
                 tokio::select! {
                     biased;
-                    Some(introduced) = self.knocking.join_next() => {
+                    Some(introduced) = self.knocking.join_next_with_id() => {
+                        let ended = introduced.as_ref().map_or_else(task::JoinError::id, |(id, _)| *id);
+                        self.giving_way.take_if(|id| *id == ended);
                         // A task that was aborted, or refused its guest, has nothing to give.
-                        if let Ok(Some(accepted)) = introduced {
+                        if let Ok((_, Some(accepted))) = introduced {
                             return Ok(accepted);
                         }
                     }
-                    accepted = self.listener.accept() => self.knock(accepted?),
+                    accepted = self.listener.accept(), if self.giving_way.is_none() => self.knock(accepted?),
                 }
             }
         })
@@ -125,8 +132,7 @@ async fn introduce(
 ) -> Option<Accepted> {
     match timeout(INTRODUCTION_MAX, greet(io, &config)).await {
         Ok(Ok((io, prefix, certified))) => {
-            ticket.let_in();
-            Some(Accepted { io: Box::new(Guest::new(io, prefix, ticket)), address, certified })
+            ticket.let_in().then(|| Accepted { io: Box::new(Guest::new(io, prefix, ticket)), address, certified })
         }
         Ok(Err((refusal, io))) => {
             refusals.log(address, &refusal.to_string());

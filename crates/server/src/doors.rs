@@ -7,7 +7,8 @@ use base::{Io, Listener, Net, TcpNet};
 use tokio::task::JoinSet;
 
 use crate::config::Config;
-use crate::door::{Door, DoorConfig, Protocol};
+use crate::door::{Door, DoorConfig, Protocol, Room};
+use crate::handles::Shares;
 use crate::tls::{self, Files, Port, Role};
 
 type BoxFuture<T> = std::pin::Pin<Box<dyn Future<Output = T> + Send>>;
@@ -18,18 +19,21 @@ const FEW: usize = 256;
 /// Opens ports. Certificates are looked at again for as long as it lives.
 pub(crate) struct Doors {
     refresh_interval: Duration,
-    connections_max: usize,
-    connections_per_address_max: usize,
+    /// Of each port for clients, and of each other one.
+    many: Room,
+    few: Room,
     reloads: JoinSet<()>,
     certificates: Vec<(&'static str, Port)>,
 }
 
 impl Doors {
     pub(crate) fn new(config: &Config) -> Self {
+        let Shares { clients, others } = Shares::of_process();
+        let connections_max = config.options.frontend.connections_max;
         Self {
             refresh_interval: config.tls.refresh_interval,
-            connections_max: config.options.frontend.connections_max,
-            connections_per_address_max: config.connections_per_address_max,
+            many: Room { connections_max, per_address_max: config.connections_per_address_max, handles: clients },
+            few: Room { connections_max: FEW, per_address_max: FEW, handles: others },
             reloads: JoinSet::new(),
             certificates: Vec::new(),
         }
@@ -43,18 +47,17 @@ impl Doors {
         address: &str,
         files: Option<Files>,
     ) -> anyhow::Result<Box<dyn Listener>> {
-        let (connections_max, per_address) = (self.connections_max, self.connections_per_address_max);
-        self.open((port, protocol), address, files, (connections_max, per_address)).await
+        self.open((port, protocol), address, files, self.many.clone()).await
     }
 
     /// The port for operators.
     pub(crate) async fn admin(&mut self, address: &str, files: Option<Files>) -> anyhow::Result<Box<dyn Listener>> {
-        self.open(("admin", Protocol::Http2), address, files, (FEW, FEW)).await
+        self.open(("admin", Protocol::Http2), address, files, self.few.clone()).await
     }
 
     /// The port for whoever watches. Without TLS: probes have no certificates.
     pub(crate) async fn metrics(&mut self, address: &str) -> anyhow::Result<Box<dyn Listener>> {
-        self.open(("metrics", Protocol::Http1), address, None, (FEW, FEW)).await
+        self.open(("metrics", Protocol::Http1), address, None, self.few.clone()).await
     }
 
     /// The TLS of the ports that have any, by their names.
@@ -67,7 +70,7 @@ impl Doors {
         (port, protocol): (&'static str, Protocol),
         address: &str,
         files: Option<Files>,
-        (connections_max, connections_per_address_max): (usize, usize),
+        room: Room,
     ) -> anyhow::Result<Box<dyn Listener>> {
         let role = if protocol == Protocol::Http1 { Role::Http1 } else { Role::Http2 };
         let tls = self.tls(port, role, files)?;
@@ -75,13 +78,12 @@ impl Doors {
             .listen(address)
             .await
             .with_context(|| format!("cannot listen on {address} (is another server running there?)"))?;
-        let config = DoorConfig { port, protocol, tls, connections_max, connections_per_address_max };
-        Ok(Box::new(Door::new(listener, config)))
+        Ok(Box::new(Door::new(listener, DoorConfig { port, protocol, tls, room })))
     }
 
     /// The network on which the node meets others.
     pub(crate) fn net(&mut self, files: Option<Files>) -> anyhow::Result<PeerNet> {
-        Ok(PeerNet { tls: self.tls("peer", Role::Peer, files)? })
+        Ok(PeerNet { tls: self.tls("peer", Role::Peer, files)?, room: self.few.clone() })
     }
 
     fn tls(&mut self, port: &'static str, role: Role, files: Option<Files>) -> Result<Option<Port>, tls::LoadError> {
@@ -97,18 +99,14 @@ impl Doors {
 /// TCP, and TLS over it when there are certificates.
 pub(crate) struct PeerNet {
     tls: Option<Port>,
+    room: Room,
 }
 
 impl Net for PeerNet {
     fn listen(&self, address: &str) -> BoxFuture<std::io::Result<Box<dyn Listener>>> {
         let listening = TcpNet.listen(address);
-        let config = DoorConfig {
-            port: "peer",
-            protocol: Protocol::Peer,
-            tls: self.tls.clone(),
-            connections_max: FEW,
-            connections_per_address_max: FEW,
-        };
+        let config =
+            DoorConfig { port: "peer", protocol: Protocol::Peer, tls: self.tls.clone(), room: self.room.clone() };
         Box::pin(async move { Ok(Box::new(Door::new(listening.await?, config)) as Box<dyn Listener>) })
     }
 

@@ -19,6 +19,7 @@ mod doors;
 mod drill;
 mod dynamic;
 mod exit;
+mod handles;
 mod lifecycle;
 mod lists;
 mod observe;
@@ -44,5 +45,6 @@ pub use dynamic::check_dynamic_file;
 /// Parses the process arguments and runs the command they name.
 #[must_use]
 pub fn main() -> ExitCode {
+    handles::raise_limit();
     cli::main()
 }

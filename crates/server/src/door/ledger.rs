@@ -1,20 +1,24 @@
 //! Who is connected: how many in all, how many from each address, and who has not said
 //! yet what he wants, oldest first.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use tokio::task::AbortHandle;
 
-/// Those that may knock at the same time, in all and from one address. When more come, the
-/// one that was silent longest gives way: whoever means it has said so within milliseconds.
-const KNOCKING_MAX: usize = 1024;
-pub(super) const KNOCKING_PER_ADDRESS_MAX: usize = 256;
+use crate::handles::{Handle, Handles};
+
+/// How many may be connected to a port, whether they still knock or were let in.
+#[derive(Clone)]
+pub(crate) struct Room {
+    pub(crate) connections_max: usize,
+    pub(crate) per_address_max: usize,
+    pub(crate) handles: Handles,
+}
 
 pub(super) struct Ledger {
-    connections_max: usize,
-    per_address_max: usize,
+    room: Room,
     state: Mutex<State>,
 }
 
@@ -30,7 +34,7 @@ struct State {
 #[derive(Default)]
 struct Address {
     open: usize,
-    knocking: usize,
+    knocking: BTreeSet<u64>,
 }
 
 struct Knock {
@@ -40,57 +44,41 @@ struct Knock {
 }
 
 impl Ledger {
-    pub(super) fn new(connections_max: usize, per_address_max: usize) -> Arc<Self> {
-        Arc::new(Self { connections_max, per_address_max, state: Mutex::default() })
+    pub(super) fn new(room: Room) -> Arc<Self> {
+        Arc::new(Self { room, state: Mutex::default() })
     }
 
-    /// Counts a connection; it is uncounted with its ticket.
-    pub(super) fn enter(self: &Arc<Self>, address: IpAddr) -> Result<Ticket, &'static str> {
+    /// Counts a connection; it is uncounted with its ticket. Without room it takes the place of the one that was
+    /// silent longest, whose task is returned and must be aborted. With room nobody gives way: in a crowd those who mean it are slow, too.
+    pub(super) fn enter(self: &Arc<Self>, address: IpAddr) -> Result<(Ticket, Option<AbortHandle>), &'static str> {
         let mut state = self.lock();
-        if state.open >= self.connections_max {
-            return Err("too many connections");
-        }
-        if state.addresses.get(&address).is_some_and(|counts| counts.open >= self.per_address_max) {
-            return Err("too many connections from this address");
-        }
+        let oldest = state.knocking.keys().next();
+        let gives_way = match state.addresses.get(&address) {
+            Some(known) if known.open >= self.room.per_address_max => {
+                Some(*known.knocking.first().ok_or("too many connections from this address")?)
+            }
+            _ if state.open >= self.room.connections_max => Some(*oldest.ok_or("too many connections")?),
+            _ if self.room.handles.are_short() => {
+                Some(*oldest.ok_or("too many connections for the limit of open files (`ulimit -Hn`)")?)
+            }
+            _ => None,
+        };
+        let gives_way = gives_way.and_then(|id| state.remove_knock(id)?.task);
         state.open += 1;
         state.last_id += 1;
         let id = state.last_id;
         state.knocking.insert(id, Knock { address, task: None });
-        let counts = state.addresses.entry(address).or_default();
-        counts.open += 1;
-        counts.knocking += 1;
-        Ok(Ticket { ledger: Arc::clone(self), address, id })
+        let known = state.addresses.entry(address).or_default();
+        known.open += 1;
+        known.knocking.insert(id);
+        Ok((Ticket { ledger: Arc::clone(self), address, id, _handle: self.room.handles.take() }, gives_way))
     }
 
-    /// Notes the task of somebody who knocks, and ends that of the oldest when there are
-    /// too many. Returns whether it did.
-    pub(super) fn knocks(&self, id: u64, task: AbortHandle) -> bool {
-        let mut state = self.lock();
-        let Some(knock) = state.knocking.get_mut(&id) else { return false };
-        knock.task = Some(task);
-        let address = knock.address;
-        let crowded = state.addresses.get(&address).is_some_and(|counts| counts.knocking > KNOCKING_PER_ADDRESS_MAX);
-        let oldest = if crowded {
-            state.knocking.iter().find(|(_, knock)| knock.address == address).map(|(&id, _)| id)
-        } else if state.knocking.len() > KNOCKING_MAX {
-            state.knocking.first_key_value().map(|(&id, _)| id)
-        } else {
-            None
-        };
-        let Some(oldest) = oldest else { return false };
-        let task = state.remove_knock(oldest);
-        drop(state);
-        // Drops the ticket, which takes the lock.
-        if let Some(task) = task {
-            task.abort();
+    /// Notes the task of somebody who knocks.
+    pub(super) fn knocks(&self, id: u64, task: AbortHandle) {
+        if let Some(knock) = self.lock().knocking.get_mut(&id) {
+            knock.task = Some(task);
         }
-        true
-    }
-
-    #[cfg(test)]
-    pub(super) fn knocking(&self) -> usize {
-        self.lock().knocking.len()
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -99,12 +87,12 @@ impl Ledger {
 }
 
 impl State {
-    fn remove_knock(&mut self, id: u64) -> Option<AbortHandle> {
+    fn remove_knock(&mut self, id: u64) -> Option<Knock> {
         let knock = self.knocking.remove(&id)?;
-        if let Some(counts) = self.addresses.get_mut(&knock.address) {
-            counts.knocking -= 1;
+        if let Some(known) = self.addresses.get_mut(&knock.address) {
+            known.knocking.remove(&id);
         }
-        knock.task
+        Some(knock)
     }
 }
 
@@ -113,6 +101,7 @@ pub(super) struct Ticket {
     ledger: Arc<Ledger>,
     address: IpAddr,
     id: u64,
+    _handle: Handle,
 }
 
 impl Ticket {
@@ -120,9 +109,9 @@ impl Ticket {
         self.id
     }
 
-    /// Has said who he is.
-    pub(super) fn let_in(&self) {
-        self.ledger.lock().remove_knock(self.id);
+    /// Has said who he is. Returns whether the place is still his.
+    pub(super) fn let_in(&self) -> bool {
+        self.ledger.lock().remove_knock(self.id).is_some()
     }
 }
 
@@ -131,9 +120,9 @@ impl Drop for Ticket {
         let mut state = self.ledger.lock();
         state.remove_knock(self.id);
         state.open -= 1;
-        if let Some(counts) = state.addresses.get_mut(&self.address) {
-            counts.open -= 1;
-            if counts.open == 0 {
+        if let Some(known) = state.addresses.get_mut(&self.address) {
+            known.open -= 1;
+            if known.open == 0 {
                 state.addresses.remove(&self.address);
             }
         }
@@ -143,49 +132,62 @@ impl Drop for Ticket {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::handles::Shares;
 
-    fn address(last: u8) -> IpAddr {
-        IpAddr::from([10, 0, 0, last])
+    fn ledger(connections_max: usize, per_address_max: usize, handles: &Handles) -> Arc<Ledger> {
+        Ledger::new(Room { connections_max, per_address_max, handles: handles.clone() })
     }
 
-    #[test]
-    fn connections_are_counted_in_all_and_per_address() {
-        let ledger = Ledger::new(3, 2);
-        let first = ledger.enter(address(1)).ok().unwrap();
-        let _second = ledger.enter(address(1)).ok().unwrap();
-        assert_eq!(ledger.enter(address(1)).err(), Some("too many connections from this address"));
-        let _third = ledger.enter(address(2)).ok().unwrap();
-        assert_eq!(ledger.enter(address(3)).err(), Some("too many connections"));
-        first.let_in();
+    /// Also the id of its task, and of the one that gives way to it.
+    fn knock(ledger: &Arc<Ledger>, last: u8) -> Result<(Ticket, [Option<tokio::task::Id>; 2]), &'static str> {
+        let (ticket, gives_way) = ledger.enter(IpAddr::from([10, 0, 0, last]))?;
+        let task = tokio::task::JoinSet::new().spawn(async {});
+        let ids = [Some(task.id()), gives_way.map(|task| task.id())];
+        ledger.knocks(ticket.id(), task);
+        Ok((ticket, ids))
+    }
+
+    fn guest(ledger: &Arc<Ledger>, last: u8) -> Result<Ticket, &'static str> {
+        knock(ledger, last).map(|(ticket, _)| ticket).inspect(|ticket| assert!(ticket.let_in()))
+    }
+
+    #[tokio::test]
+    async fn connections_are_counted_in_all_and_per_address() {
+        let ledger = ledger(3, 2, &Shares::of(1000).clients);
+        let (first, _second) = (guest(&ledger, 1).unwrap(), guest(&ledger, 1).unwrap());
+        assert_eq!(guest(&ledger, 1).err(), Some("too many connections from this address"));
+        let _third = guest(&ledger, 2).unwrap();
+        assert_eq!(guest(&ledger, 3).err(), Some("too many connections"));
         drop(first);
-        let _again = ledger.enter(address(1)).ok().unwrap();
+        let _again = guest(&ledger, 1).unwrap();
         assert_eq!(ledger.lock().addresses.len(), 2);
     }
 
     #[tokio::test]
-    async fn the_one_that_was_silent_longest_gives_way() {
-        let ledger = Ledger::new(10_000, 10_000);
-        let mut tasks = tokio::task::JoinSet::new();
-        let mut knock = |last| {
-            let ticket = ledger.enter(address(last)).ok().unwrap();
-            let id = ticket.id();
-            let task = tasks.spawn(async move {
-                let _ticket = ticket;
-                std::future::pending::<()>().await;
-            });
-            ledger.knocks(id, task)
-        };
-        assert!(!knock(2));
-        for _ in 0..KNOCKING_PER_ADDRESS_MAX {
-            assert!(!knock(1));
-        }
-        // One too many from that address: its own oldest goes, the older one of another stays.
-        assert!(knock(1));
-        assert!(!knock(2));
-        while tasks.join_next().await.expect("an aborted one").is_ok() {}
-        let state = ledger.lock();
-        assert_eq!(state.knocking.len(), KNOCKING_PER_ADDRESS_MAX + 2);
-        assert_eq!(state.addresses[&address(1)].open, KNOCKING_PER_ADDRESS_MAX);
-        assert_eq!(state.addresses[&address(2)].knocking, 2);
+    async fn the_one_that_was_silent_longest_gives_way_when_there_is_no_room() {
+        let ledger = ledger(3, 2, &Shares::of(1000).clients);
+        let [(oldest, of_oldest), (older, of_older), (_old, of_old)] =
+            [2, 1, 1].map(|last| knock(&ledger, last).unwrap());
+        assert_eq!([of_oldest[1], of_older[1], of_old[1]], [None; 3]);
+        let (_same_address, ids) = knock(&ledger, 1).unwrap();
+        assert_eq!(ids[1], of_older[0], "its own oldest goes, not that of another");
+        assert!(!older.let_in(), "it speaks too late");
+        drop(older);
+        let (_other_address, ids) = knock(&ledger, 3).unwrap();
+        assert_eq!(ids[1], of_oldest[0]);
+        drop(oldest);
+        assert_eq!(ledger.lock().knocking.len(), 3);
+    }
+
+    #[tokio::test]
+    async fn ports_share_the_handles_and_clients_leave_some_to_the_others() {
+        let Shares { clients, others } = Shares::of(1024);
+        let [grpc, http, peer] = [&clients, &clients, &others].map(|handles| ledger(9999, 9999, handles));
+        let fill = |ledger| std::iter::from_fn(|| guest(ledger, 1).ok()).collect::<Vec<_>>();
+        let mut crowd = fill(&grpc);
+        assert!(guest(&http, 1).err().unwrap().contains("open files"));
+        assert_eq!([crowd.len(), fill(&peer).len()], [784, 112]);
+        crowd.pop();
+        assert_eq!(fill(&http).len(), 1);
     }
 }

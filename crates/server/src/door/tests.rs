@@ -8,6 +8,7 @@ use rcgen::{BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, 
 use tokio::io::{DuplexStream, duplex};
 
 use super::*;
+use crate::handles::Shares;
 use crate::tls::{Files, Port, Role};
 
 /// A directory with a CA of each name, and who is signed by it.
@@ -69,8 +70,11 @@ impl Certificates {
     }
 }
 
+const ROOM: usize = 300;
+
 fn config(protocol: Protocol, tls: Option<Port>) -> DoorConfig {
-    DoorConfig { port: "test", protocol, tls, connections_max: 1000, connections_per_address_max: 1000 }
+    let room = Room { connections_max: ROOM, per_address_max: ROOM, handles: Shares::of(10_000).clients };
+    DoorConfig { port: "test", protocol, tls, room }
 }
 
 /// The three kinds of ports, who may sign their guests, and the first words of a guest.
@@ -211,11 +215,10 @@ async fn who_says_nothing_is_closed() {
     let certificates = Certificates::new();
     let (port, _reload) = Port::open(certificates.issue("n1", "n1", "nodes", 2100), Role::Http2).unwrap();
     for tls in [None, Some(port)] {
-        let ledger = Ledger::new(10, 10);
         let (mut theirs, ours) = pair();
         let address = SocketAddr::from(([10, 0, 0, 1], 1));
-        let ticket = ledger.enter(address.ip()).ok().unwrap();
         let config = Arc::new(config(Protocol::Http2, tls));
+        let (ticket, _) = Ledger::new(config.room.clone()).enter(address.ip()).unwrap();
         let door = introduce(ours, address, ticket, config, Arc::new(Refusals::new("test")));
         let (accepted, end) = tokio::join!(door, theirs.read_u8());
         assert!(accepted.is_none());
@@ -223,30 +226,49 @@ async fn who_says_nothing_is_closed() {
     }
 }
 
-#[tokio::test]
-async fn many_silent_connections_give_way_to_one_that_speaks() {
-    const SILENT: usize = 600;
+/// A door on a real port, and so many that have connected to it without a word.
+async fn silent_crowd(count: usize) -> (Door, Vec<Box<dyn Io>>) {
     let listener = TcpNet.listen("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let mut door = Door::new(listener, config(Protocol::Http2, None));
-    let strangers = async {
-        let mut silent = Vec::new();
-        for _ in 0..SILENT {
-            silent.push(TcpNet.connect(&address).await.unwrap());
+    let connecting = async {
+        let mut crowd = Vec::new();
+        for _ in 0..count {
+            crowd.push(TcpNet.connect(&address).await.unwrap());
         }
-        // The oldest are closed; this waits for just those.
-        for io in &mut silent[..SILENT - ledger::KNOCKING_PER_ADDRESS_MAX - 1] {
-            assert_eq!(io.read_u8().await.unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
-        }
-        let mut guest = TcpNet.connect(&address).await.unwrap();
-        guest.write_all(refusal::PREFACE).await.unwrap();
-        (silent, guest)
+        crowd
     };
-    let (accepted, (_silent, _guest)) = tokio::join!(door.accept(), strangers);
-    let mut first = [0; 3];
-    accepted.unwrap().io.read_exact(&mut first).await.unwrap();
-    assert_eq!(&first, b"PRI");
-    assert!(door.ledger.knocking() <= ledger::KNOCKING_PER_ADDRESS_MAX);
+    tokio::select! {
+        crowd = connecting => (door, crowd),
+        _ = door.accept() => panic!("let in without a word"),
+    }
+}
+
+async fn lets_in(door: &mut Door, guest: &mut Box<dyn Io>) -> Accepted {
+    guest.write_all(refusal::PREFACE).await.unwrap();
+    let mut accepted = timeout(10 * INTRODUCTION_MAX, door.accept()).await.expect("it was closed").unwrap();
+    assert_eq!(accepted.io.read_u8().await.unwrap(), b'P');
+    accepted
+}
+
+#[tokio::test]
+async fn many_silent_connections_give_way_to_one_that_speaks() {
+    const BEYOND: usize = 50;
+    let (mut door, mut crowd) = silent_crowd(ROOM + BEYOND).await;
+    let _last = lets_in(&mut door, crowd.last_mut().unwrap()).await;
+    for io in &mut crowd[..BEYOND] {
+        assert_eq!(io.read_u8().await.unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
+    }
+    lets_in(&mut door, &mut crowd[BEYOND]).await;
+}
+
+#[tokio::test]
+async fn all_of_a_crowd_get_in_who_have_room_however_many_knock_at_once() {
+    let (mut door, mut crowd) = silent_crowd(ROOM).await;
+    let mut inside = Vec::new();
+    for guest in crowd.iter_mut().rev() {
+        inside.push(lets_in(&mut door, guest).await);
+    }
 }
 
 #[tokio::test]

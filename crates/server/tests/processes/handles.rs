@@ -1,36 +1,89 @@
-//! A server whose file handles are all taken by connections goes on once they are closed.
+//! Crowds of connections, and the file handles of a server.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use crate::process::{Process, free_port};
+use crate::process::{Process, free_port, path, run, text};
 
-const HANDLES: u32 = 96;
-/// More than there are handles, fewer than wait to be accepted.
-const CROWD: usize = 110;
+const FEW: u32 = 128;
+/// More than that, and fewer than a test may have.
+const CROWD: usize = 300;
 /// A minute of them.
 const TRIES: u32 = 3000;
 const BETWEEN_TRIES: Duration = Duration::from_millis(20);
 
+struct Server {
+    process: Process,
+    grpc: u16,
+    http: u16,
+    _data: tempfile::TempDir,
+}
+
+impl Server {
+    fn start(handles: [u32; 2]) -> Self {
+        let (grpc, http, data) = (free_port(), free_port(), tempfile::tempdir().expect("a directory"));
+        let (ports, file) = ([grpc, http].map(|port| port.to_string()), data.path().join("data"));
+        let args = ["server", "start-dev", "--port", &ports[0], "--http-port", &ports[1], "--db-filename", path(&file)];
+        let mut process = Process::spawn_with_handles(handles, &args);
+        process.wait_for("Stop with Ctrl-C");
+        Self { process, grpc, http, _data: data }
+    }
+
+    /// Those of [`CROWD`] who get in, one after the other.
+    fn crowd(&self) -> Vec<TcpStream> {
+        let enter = |_| {
+            let mut stream = TcpStream::connect(("127.0.0.1", self.grpc)).expect("it listens");
+            stream.set_read_timeout(Some(TRIES * BETWEEN_TRIES)).expect("not zero");
+            stream.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").ok()?;
+            stream.read_exact(&mut [0]).ok().map(|()| stream)
+        };
+        (0..CROWD).map_while(enter).collect()
+    }
+
+    fn until_it_answers(&self) {
+        for _ in 0..TRIES {
+            if answers(self.http).is_ok() {
+                return;
+            }
+            std::thread::sleep(BETWEEN_TRIES);
+        }
+        panic!("it does not come back: {:?}", answers(self.http));
+    }
+}
+
+#[test]
+fn a_server_takes_the_handles_that_it_may_have() {
+    assert_eq!(Server::start([FEW, 1024]).crowd().len(), CROWD);
+}
+
+#[test]
+fn connections_leave_handles_for_files() {
+    let mut server = Server::start([FEW, FEW]);
+    let mut crowd = server.crowd();
+    assert_eq!(crowd.len(), 56);
+    server.process.wait_for_error("too many connections for the limit of open files");
+    crowd.pop();
+    // It takes the last place, and writes more than the first segment of the log holds.
+    let load = format!(
+        "bench --address 127.0.0.1:{} --connections 1 -c 1 --warmup 0s --count 20 --input-bytes 500000",
+        server.grpc
+    );
+    server.until_it_answers();
+    let done = run(&load.split(' ').collect::<Vec<_>>());
+    assert!(done.status.success(), "{}", text(&done.stderr));
+}
+
+#[cfg(target_os = "linux")]
 #[test]
 fn a_server_without_handles_accepts_again() {
-    let (grpc, http) = (free_port().to_string(), free_port());
-    let http_port = http.to_string();
-    let args = ["server", "start-dev", "--port", &grpc, "--http-port", &http_port];
-    let mut server = Process::spawn_with_handles(HANDLES, &args);
-    server.wait_for("Stop with Ctrl-C");
-    assert!(answers(http).is_ok());
-    let crowd: Vec<_> = (0..CROWD).map(|_| TcpStream::connect(("127.0.0.1", http)).expect("it listens")).collect();
-    server.wait_for_error("cannot accept");
+    let mut server = Server::start([1024, 1024]);
+    server.process.limit_handles(FEW.into());
+    let connect = |_| TcpStream::connect(("127.0.0.1", server.http)).expect("it listens");
+    let crowd: Vec<_> = (0..FEW).map(connect).collect();
+    server.process.wait_for_error("cannot accept");
     drop(crowd);
-    for _ in 0..TRIES {
-        if answers(http).is_ok() {
-            return;
-        }
-        std::thread::sleep(BETWEEN_TRIES);
-    }
-    panic!("it does not come back: {:?}", answers(http));
+    server.until_it_answers();
 }
 
 /// Whether a new connection is served.
@@ -40,6 +93,5 @@ fn answers(port: u16) -> std::io::Result<()> {
     stream.write_all(b"GET /api/v1/system-info HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n")?;
     let mut answer = String::new();
     stream.read_to_string(&mut answer)?;
-    assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
-    Ok(())
+    if answer.starts_with("HTTP/1.1 200") { Ok(()) } else { Err(std::io::Error::other(answer)) }
 }

@@ -30,12 +30,20 @@ impl Process {
         Self::of(command(args))
     }
 
-    /// With no more than so many file handles.
-    pub(crate) fn spawn_with_handles(handles: u32, args: &[&str]) -> Self {
+    /// It may have `soft` file handles, and `hard` if it asks.
+    pub(crate) fn spawn_with_handles([soft, hard]: [u32; 2], args: &[&str]) -> Self {
         let mut shell = Command::new("sh");
-        let script = format!("ulimit -n {handles} && exec \"$0\" \"$@\"");
+        let script = format!("ulimit -Sn {soft} && ulimit -Hn {hard} && exec \"$0\" \"$@\"");
         shell.args(["-c", &script, env!("CARGO_BIN_EXE_perpetuo")]).args(args).stdin(Stdio::null());
         Self::of(shell)
+    }
+
+    /// Behind its back.
+    #[cfg(target_os = "linux")]
+    pub(crate) fn limit_handles(&self, handles: u64) {
+        use rustix::process::{Pid, Resource, Rlimit, prlimit};
+        let limit = Rlimit { current: Some(handles), maximum: Some(handles) };
+        prlimit(Some(Pid::from_child(&self.child)), Resource::Nofile, limit).expect("it may be lowered");
     }
 
     fn of(mut command: Command) -> Self {
