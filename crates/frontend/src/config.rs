@@ -24,6 +24,8 @@ pub struct Config {
     pub connections_max: usize,
     /// Calls at once on one connection; every parked poll is one. Default 10 000.
     pub streams_per_connection_max: u32,
+    /// Large requests that are under way at once; more are refused. Default 256 MiB.
+    pub in_flight_bytes_max: usize,
     /// A connection is asked to close after this long, so that clients spread over the
     /// nodes again. Default 5 min.
     pub connection_age_max: Duration,
@@ -106,6 +108,7 @@ impl Default for Config {
             retention_min: Duration::from_secs(60 * 60),
             connections_max: 10_000,
             streams_per_connection_max: 10_000,
+            in_flight_bytes_max: 256 << 20,
             connection_age_max: Duration::from_secs(5 * 60),
             connection_age_grace: Duration::from_secs(70),
             keepalive_interval: Duration::from_secs(60),
@@ -171,6 +174,7 @@ impl Config {
         }
         let counts = [
             ("connections_max", self.connections_max),
+            ("in_flight_bytes_max", self.in_flight_bytes_max),
             ("limits.request_bytes_max", self.limits.request_bytes_max),
             ("limits.id_bytes_max", self.limits.id_bytes_max),
             ("limits.blob_bytes_max", self.limits.blob_bytes_max),

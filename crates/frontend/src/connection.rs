@@ -13,6 +13,7 @@
 use std::future::poll_fn;
 use std::panic::AssertUnwindSafe;
 use std::pin::{Pin, pin};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -26,16 +27,16 @@ use tokio::task::unconstrained;
 use tokio::time::{Instant, Sleep, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+use crate::Config;
 use crate::call::BoxFuture;
 use crate::output::Output;
-use crate::server::Tasks;
-use crate::stream::{self, Weight};
-use crate::{Config, Service};
+use crate::stream::{self, Shared, Weight};
 
 /// What one stream of a connection may have in flight before it must wait.
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 4 << 20;
 const HEADERS_BYTES_MAX: u32 = 16 << 10;
+const REFUSED_REMEMBERED: Duration = Duration::from_secs(10);
 
 /// Calls that have come since the connection looked last and are run by it. There are more when it cannot keep up.
 const CALLS_PER_TURN_MAX: usize = 128;
@@ -52,8 +53,7 @@ enum Broken {
 }
 
 struct Connection {
-    service: Service,
-    tasks: Tasks,
+    shared: Arc<Shared>,
     http2: h2::server::Connection<Output<Box<dyn Io>>, Bytes>,
     /// One that panics ends alone, as it would in a task.
     calls: FuturesUnordered<CatchUnwind<AssertUnwindSafe<BoxFuture<'static, ()>>>>,
@@ -72,26 +72,30 @@ struct Keepalive {
 }
 
 /// Until the connection is closed. Calls that are still under way end with it.
-pub(crate) async fn serve(io: Box<dyn Io>, service: Service, tasks: Tasks, shutdown: CancellationToken) {
+pub(crate) async fn serve(io: Box<dyn Io>, shared: Arc<Shared>, shutdown: CancellationToken) {
     let _connected = crate::counted::connected();
-    if let Err(error) = run(io, service, tasks, &shutdown).await {
+    if let Err(error) = run(io, &shared, &shutdown).await {
         tracing::debug!(%error, "a connection broke");
     }
 }
 
-async fn run(io: Box<dyn Io>, service: Service, tasks: Tasks, shutdown: &CancellationToken) -> Result<(), Broken> {
-    let (config, parting) = (service.config(), service.parting());
+async fn run(io: Box<dyn Io>, shared: &Arc<Shared>, shutdown: &CancellationToken) -> Result<(), Broken> {
+    let (config, parting) = (shared.service.config(), shared.service.parting());
     let old = sleep(config.connection_age_max);
     let handshake = h2::server::Builder::new()
         .initial_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .max_header_list_size(HEADERS_BYTES_MAX)
         .max_concurrent_streams(config.streams_per_connection_max)
+        // Callers give up together when a node is slow. With h2's 20 that would end all other calls of their connection.
+        .max_pending_accept_reset_streams(config.streams_per_connection_max as usize)
+        // What still comes for a refused request is ignored only while its stream is remembered; later it counts against the client.
+        .max_concurrent_reset_streams(config.streams_per_connection_max as usize)
+        .reset_stream_duration(REFUSED_REMEMBERED)
         .handshake(Output::new(io));
     let mut http2 = timeout(config.keepalive_interval, handshake).await.map_err(|_| Broken::Silent)??;
     let keepalive = Keepalive::new(http2.ping_pong().expect("taken once"), config);
-    let mut connection =
-        Connection { service: service.clone(), tasks, http2, calls: FuturesUnordered::new(), keepalive };
+    let mut connection = Connection { shared: Arc::clone(shared), http2, calls: FuturesUnordered::new(), keepalive };
     // In a set it has a waker of its own, and is not looked at whenever a call goes on.
     let mut leave = FuturesUnordered::from_iter([async {
         tokio::select! {
@@ -117,11 +121,11 @@ impl Connection {
         while let Poll::Ready(accepted) = self.http2.poll_accept(ctx) {
             let Some((request, caller)) = accepted.transpose()? else { return Poll::Ready(Ok(())) };
             came += 1;
-            match stream::begin(&self.service, &self.tasks, request, caller) {
+            match stream::begin(&self.shared, request, caller) {
                 (Weight::Light, call) if came <= CALLS_PER_TURN_MAX => {
                     self.calls.push(AssertUnwindSafe(call).catch_unwind());
                 }
-                (_, call) => self.tasks.spawn(call),
+                (_, call) => self.shared.tasks.spawn(call),
             }
         }
         if came > 0 {

@@ -90,9 +90,14 @@ impl Counted<'_> {
         }
         metrics::SERVICE_ERRORS.add([SERVICE, operation], 1);
         metrics::SERVICE_ERROR_WITH_TYPE.add([SERVICE, operation, &format!("{:?}", error.code())], 1);
-        if let Some((cause, scope)) = error.exhausted() {
-            metrics::SERVICE_ERRORS_RESOURCE_EXHAUSTED.add([operation, namespace, &cause, &scope], 1);
-        }
+        exhausted(operation, namespace, error);
+    }
+}
+
+/// If the error is of that kind.
+pub(crate) fn exhausted(operation: &str, namespace: &str, error: &Error) {
+    if let Some((cause, scope)) = error.exhausted() {
+        metrics::SERVICE_ERRORS_RESOURCE_EXHAUSTED.add([operation, namespace, &cause, &scope], 1);
     }
 }
 

@@ -10,7 +10,7 @@ mod gzip;
 
 use std::time::Duration;
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes};
 use http::{HeaderMap, HeaderValue, Response};
 use http_body::Body;
 use http_body_util::BodyExt as _;
@@ -64,6 +64,15 @@ impl Encoding {
     }
 }
 
+/// The message of a request, of which only the length is known yet.
+pub(crate) struct Announced<B> {
+    body: B,
+    flag: u8,
+    length: usize,
+    /// What has come behind the prefix; almost always all, which is then never copied.
+    begun: Bytes,
+}
+
 /// The one message of a request, as it came.
 pub(crate) struct Framed {
     flag: u8,
@@ -99,61 +108,47 @@ pub(crate) fn timeout(headers: &HeaderMap) -> Result<Option<Duration>, Status> {
     Ok(Some(Duration::from_nanos(count.saturating_mul(*nanos))))
 }
 
-/// Reads the one message of a request. What is larger than allowed is refused as soon as
-/// its length is known, before its bytes are.
-pub(crate) async fn read<B>(body: B, bytes_max: usize) -> Result<Framed, Status>
+/// Reads the prefix of a request's one message. What is larger than allowed is refused before its bytes are read.
+pub(crate) async fn announced<B>(mut body: B, bytes_max: usize) -> Result<Announced<B>, Status>
 where
     B: Body<Data = Bytes> + Unpin,
     B::Error: std::fmt::Display,
 {
-    let mut body = body;
-    let mut buffer = Chunks::default();
-    while buffer.len() < PREFIX_BYTES {
-        buffer.push(next_chunk(&mut body).await?);
+    let mut begun = next_chunk(&mut body).await?;
+    while begun.len() < PREFIX_BYTES {
+        begun = [begun, next_chunk(&mut body).await?].concat().into();
     }
-    let prefix = buffer.take(PREFIX_BYTES);
-    let length = usize::try_from((&prefix[1..]).get_u32()).unwrap_or(usize::MAX);
+    let (flag, length) = (begun.get_u8(), usize::try_from(begun.get_u32()).unwrap_or(usize::MAX));
     if length > bytes_max {
         return Err(Status::resource_exhausted(format!(
             "grpc: received message larger than max ({length} vs. {bytes_max})"
         )));
     }
-    while buffer.len() < length {
-        buffer.push(next_chunk(&mut body).await?);
-    }
-    Ok(Framed { flag: prefix[0], bytes: buffer.take(length) })
+    begun.truncate(length);
+    Ok(Announced { body, flag, length, begun })
 }
 
-/// Bytes that arrived; almost always one chunk, which is then never copied.
-#[derive(Default)]
-struct Chunks {
-    first: Bytes,
-    rest: BytesMut,
-}
-
-impl Chunks {
-    fn len(&self) -> usize {
-        self.first.len() + self.rest.len()
+impl<B> Announced<B>
+where
+    B: Body<Data = Bytes> + Unpin,
+    B::Error: std::fmt::Display,
+{
+    pub(crate) fn len(&self) -> usize {
+        self.length
     }
 
-    fn push(&mut self, chunk: Bytes) {
-        if self.first.is_empty() && self.rest.is_empty() {
-            self.first = chunk;
-        } else {
-            self.rest.extend_from_slice(&chunk);
+    /// Unless it `is_counted`, memory is taken only as the bytes come: announcing them costs a client nothing.
+    pub(crate) async fn read(self, is_counted: bool) -> Result<Framed, Status> {
+        let Self { mut body, flag, length, begun } = self;
+        if begun.len() == length {
+            return Ok(Framed { flag, bytes: begun });
         }
-    }
-
-    /// The first `count` bytes, which must be there.
-    fn take(&mut self, count: usize) -> Bytes {
-        if count > self.first.len() {
-            let mut joined = BytesMut::with_capacity(self.len());
-            joined.extend_from_slice(&self.first);
-            joined.extend_from_slice(&self.rest);
-            self.first = joined.freeze();
-            self.rest.clear();
+        let mut bytes = Vec::with_capacity(if is_counted { length } else { 0 });
+        bytes.put(begun);
+        while bytes.len() < length {
+            bytes.put(next_chunk(&mut body).await?.take(length - bytes.len()));
         }
-        self.first.split_to(count)
+        Ok(Framed { flag, bytes: bytes.into() })
     }
 }
 

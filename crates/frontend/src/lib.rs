@@ -25,6 +25,7 @@ mod grpc;
 mod handlers;
 mod header;
 mod http;
+mod in_flight;
 mod limiter;
 mod ops;
 mod output;

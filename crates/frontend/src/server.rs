@@ -10,6 +10,8 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use crate::in_flight::Budget;
+use crate::stream::Shared;
 use crate::{Service, connection};
 
 /// How long accepting rests after an error, which is most often a lack of file handles.
@@ -22,17 +24,14 @@ pub struct ServeError(#[from] io::Error);
 
 /// Where the tasks of one `serve` live: all end before it returns.
 #[derive(Clone)]
-pub(crate) struct Tasks(Arc<Tracked>);
-
-/// Behind one pointer: each call has a clone, and that of a token takes a lock.
-struct Tracked {
+pub(crate) struct Tasks {
     tracker: TaskTracker,
     abort: CancellationToken,
 }
 
 impl Tasks {
     pub(crate) fn spawn(&self, task: impl Future<Output: Send> + Send + 'static) {
-        self.0.tracker.spawn(self.0.abort.clone().run_until_cancelled_owned(task));
+        self.tracker.spawn(self.abort.clone().run_until_cancelled_owned(task));
     }
 }
 
@@ -45,7 +44,8 @@ pub(crate) async fn serve(
     let address = listener.local_addr()?;
     tracing::info!(%address, "serving gRPC");
     let config = service.config().clone();
-    let tasks = Tasks(Arc::new(Tracked { tracker: TaskTracker::new(), abort: CancellationToken::new() }));
+    let tasks = Tasks { tracker: TaskTracker::new(), abort: CancellationToken::new() };
+    let budget = Budget::new(config.in_flight_bytes_max);
     let slots = Arc::new(Semaphore::new(config.connections_max));
     loop {
         let accepted = tokio::select! {
@@ -56,7 +56,8 @@ pub(crate) async fn serve(
         match accepted {
             Ok(Accepted { io, address: peer, .. }) => match Arc::clone(&slots).try_acquire_owned() {
                 Ok(slot) => {
-                    let served = Box::pin(connection::serve(io, service.clone(), tasks.clone(), shutdown.clone()));
+                    let shared = Shared { service: service.clone(), tasks: tasks.clone(), account: budget.account() };
+                    let served = Box::pin(connection::serve(io, Arc::new(shared), shutdown.clone()));
                     tasks.spawn(async move {
                         served.await;
                         drop(slot);
@@ -73,11 +74,11 @@ pub(crate) async fn serve(
     drop(listener);
     // Parked polls would last longer than anybody wants to wait.
     service.drain().await;
-    tasks.0.tracker.close();
-    if tokio::time::timeout(config.shutdown_grace, tasks.0.tracker.wait()).await.is_err() {
+    tasks.tracker.close();
+    if tokio::time::timeout(config.shutdown_grace, tasks.tracker.wait()).await.is_err() {
         tracing::info!("calls are still running, they are cut off");
-        tasks.0.abort.cancel();
-        tasks.0.tracker.wait().await;
+        tasks.abort.cancel();
+        tasks.tracker.wait().await;
     }
     Ok(())
 }

@@ -17,7 +17,7 @@ use traces::{Choice, Span};
 use crate::about::About;
 use crate::call::{Call, Handler, State, failed};
 use crate::client::{self, Client};
-use crate::counted::Series;
+use crate::counted::{self, Series};
 use crate::limiter::Limiter;
 use crate::ops::Ops;
 use crate::parting::Parting;
@@ -212,6 +212,14 @@ impl Service {
             }
             result.map_err(|error| status_of(&error, operation))
         }
+    }
+}
+
+impl Route {
+    /// For want of room, before the call has begun.
+    pub(crate) fn refuse(self, error: &Error) -> Status {
+        counted::exhausted(METHODS[self.0].name, metrics::UNKNOWN, error);
+        Status::from(error)
     }
 }
 

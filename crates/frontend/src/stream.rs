@@ -3,6 +3,7 @@
 
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -18,6 +19,7 @@ use tonic::Status;
 
 use crate::call::{BoxFuture, boxed};
 use crate::grpc::{self, Encoding, Framed};
+use crate::in_flight::{Account, Counted};
 use crate::server::Tasks;
 use crate::service::{self, Route, Service};
 
@@ -30,6 +32,13 @@ pub(crate) enum Weight {
     /// It is checked and passed on, and so is its answer.
     Light,
     Heavy,
+}
+
+/// What the calls of one connection share.
+pub(crate) struct Shared {
+    pub(crate) service: Service,
+    pub(crate) tasks: Tasks,
+    pub(crate) account: Arc<Account>,
 }
 
 /// What follows the head of a request. Room for more is given as it is read.
@@ -45,24 +54,24 @@ struct Arrived {
     timeout: Option<Duration>,
     encoding: Encoding,
     request: Framed,
+    counted: Counted,
 }
 
 /// All that is to be done for a request.
 pub(crate) fn begin(
-    service: &Service,
-    tasks: &Tasks,
+    shared: &Arc<Shared>,
     request: Request<RecvStream>,
     caller: SendResponse<Bytes>,
 ) -> (Weight, BoxFuture<'static, ()>) {
-    let (service, caller) = (service.clone(), Caller(caller));
+    let (service, caller) = (&shared.service, Caller(caller));
     if let Some((code, text)) = refusal(&request) {
         return (Weight::Light, Box::pin(async move { caller.refuse(code, text) }));
     }
     let Some(route) = service.route(request.uri().path()) else {
-        return (Weight::Heavy, Box::pin(other(service, request.map(RequestBody), caller)));
+        return (Weight::Heavy, Box::pin(other(service.clone(), request.map(RequestBody), caller)));
     };
-    let (tasks, (head, body)) = (tasks.clone(), request.into_parts());
-    (service.weight(route), boxed(|| unary(service, tasks, route, (head.headers, RequestBody(body)), caller)))
+    let (shared, (head, body)) = (Arc::clone(shared), request.into_parts());
+    (service.weight(route), boxed(|| unary(shared, route, (head.headers, RequestBody(body)), caller)))
 }
 
 /// Of what is no gRPC call at all.
@@ -76,23 +85,27 @@ fn refusal(request: &Request<RecvStream>) -> Option<(StatusCode, &'static str)> 
     (!is_grpc).then_some((StatusCode::UNSUPPORTED_MEDIA_TYPE, "the content type must be application/grpc\n"))
 }
 
-async fn unary(service: Service, tasks: Tasks, route: Route, request: (HeaderMap, RequestBody), caller: Caller) {
-    let arrived = match read(&service, route, request).await {
+async fn unary(shared: Arc<Shared>, route: Route, request: (HeaderMap, RequestBody), caller: Caller) {
+    let arrived = match read(&shared, route, request).await {
         Ok(arrived) => arrived,
         Err(status) => return caller.fail(status),
     };
     if arrived.request.len() >= HEAVY_BYTES_MIN {
-        tasks.spawn(Box::pin(answer(service, tasks.clone(), arrived, caller)));
+        shared.tasks.spawn(Box::pin(answer(Arc::clone(&shared), arrived, caller)));
     } else {
-        answer(service, tasks, arrived, caller).await;
+        answer(shared, arrived, caller).await;
     }
 }
 
-async fn read(service: &Service, route: Route, (headers, body): (HeaderMap, RequestBody)) -> Result<Arrived, Status> {
+async fn read(shared: &Shared, route: Route, (headers, body): (HeaderMap, RequestBody)) -> Result<Arrived, Status> {
     let (timeout, encoding) = (grpc::timeout(&headers)?, Encoding::of_request(&headers)?);
-    let config = service.config();
-    let mut request = pin!(grpc::read(body, config.limits.request_bytes_max));
-    let request = match request.as_mut().now_or_never() {
+    let config = shared.service.config();
+    let mut request = pin!(async {
+        let announced = grpc::announced(body, config.limits.request_bytes_max).await?;
+        let counted = shared.account.admit(announced.len()).map_err(|error| route.refuse(&error))?;
+        Ok::<_, Status>((announced.read(counted.is_large()).await?, counted))
+    });
+    let (request, counted) = match request.as_mut().now_or_never() {
         Some(request) => request?,
         // One that trickles in must not hold its stream for ever. The others need no timer.
         None => {
@@ -100,14 +113,25 @@ async fn read(service: &Service, route: Route, (headers, body): (HeaderMap, Requ
             request.unwrap_or_else(|_| Err(Error::DeadlineExceeded.into()))?
         }
     };
-    Ok(Arrived { route, headers, timeout, encoding, request })
+    Ok(Arrived { route, headers, timeout, encoding, request, counted })
 }
 
-async fn answer(service: Service, tasks: Tasks, arrived: Arrived, mut caller: Caller) {
-    let Arrived { route, headers, timeout, encoding, request } = arrived;
+async fn answer(shared: Arc<Shared>, arrived: Arrived, mut caller: Caller) {
+    let Shared { service, tasks, account } = &*shared;
+    let Arrived { route, headers, timeout, encoding, request, counted } = arrived;
+    let came = request.len();
     let message = match request.message(encoding, service.config().limits.request_bytes_max) {
         Ok(message) => message,
         Err(status) => return caller.fail(status),
+    };
+    let _counted = match counted {
+        counted if message.len() <= came => counted,
+        // It was compressed. One that was admitted so is not refused now.
+        counted if counted.is_large() => account.count(message.len()),
+        _ => match account.admit(message.len()) {
+            Ok(counted) => counted,
+            Err(error) => return caller.fail(route.refuse(&error)),
+        },
     };
     let call = pin!(service.call_at(route, &headers, message, timeout));
     drop(headers);
@@ -133,9 +157,10 @@ async fn other(service: Service, request: Request<RequestBody>, mut caller: Call
 
 impl Caller {
     async fn unless_gone<F: Future>(&mut self, mut work: Pin<&mut F>) -> Option<F::Output> {
-        poll_fn(|ctx| match work.as_mut().poll(ctx) {
-            Poll::Ready(done) => Poll::Ready(Some(done)),
-            Poll::Pending => self.0.poll_reset(ctx).map(|_| None),
+        // A call may have been given up before it is looked at. As a poll it would take a task along.
+        poll_fn(|ctx| match self.0.poll_reset(ctx) {
+            Poll::Ready(_) => Poll::Ready(None),
+            Poll::Pending => work.as_mut().poll(ctx).map(Some),
         })
         .await
     }

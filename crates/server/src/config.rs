@@ -24,6 +24,7 @@ use cluster::{About, Founding, Join, Member, Replication};
 use crate::archives::Locations;
 use crate::assembly::{BALANCE_INTERVAL, Data, Options};
 use crate::lifecycle::Pace;
+use crate::memory;
 use crate::telemetry::{self, Traces};
 use crate::tls::Files;
 use crate::ui::Ui;
@@ -415,6 +416,8 @@ fn frontend(settings: &Settings) -> frontend::Config {
         callback_addresses: settings.list("callbacks.addresses").into_iter().map(address).collect(),
         ..frontend::Config::default()
     };
+    let in_flight = Some(settings.count("limits.in-flight-size")).filter(|bytes| *bytes > 0);
+    frontend.in_flight_bytes_max = in_flight.unwrap_or_else(memory::part);
     frontend.limits.blob_bytes_max = settings.count("limits.blob-size-error");
     frontend.limits.memo_bytes_max = settings.count("limits.memo-size-error");
     frontend

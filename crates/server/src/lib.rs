@@ -22,6 +22,7 @@ mod exit;
 mod handles;
 mod lifecycle;
 mod lists;
+mod memory;
 mod observe;
 mod operators;
 mod output;

@@ -1,7 +1,5 @@
 //! History's rows, as visibility reads them.
 
-use std::fs;
-use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use api::Error;
@@ -12,26 +10,9 @@ use storage::Kv;
 use temporalio_protos::temporal::api::workflow::v1::WorkflowExecutionInfo;
 use visibility::{Index, IndexedKv, Rows, RowsPage, Run};
 
+use crate::memory;
+
 struct HistoryRows(VisibleRows);
-
-/// The index may keep one part in so many of the memory that this process can have: it is read whole by some lists.
-const CACHE_SHARE: u64 = 16;
-const CACHE_BYTES: RangeInclusive<u64> = 64 << 20..=4 << 30;
-
-fn cache_bytes_max() -> usize {
-    let meminfo = fs::read_to_string("/proc/meminfo").unwrap_or_default();
-    let limits = ["/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"];
-    share_of_memory(&meminfo, limits.iter().filter_map(|path| fs::read_to_string(path).ok()))
-}
-
-/// Of the machine, or of what a container gets of it.
-fn share_of_memory(meminfo: &str, limits: impl Iterator<Item = String>) -> usize {
-    let total = meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:")?.trim().strip_suffix(" kB"));
-    let total = total.and_then(|kilobytes| kilobytes.parse::<u64>().ok()).map(|kilobytes| kilobytes << 10);
-    let limits = limits.filter_map(|limit| limit.trim().parse().ok());
-    let share = total.into_iter().chain(limits).min().unwrap_or(0) / CACHE_SHARE;
-    usize::try_from(share.clamp(*CACHE_BYTES.start(), *CACHE_BYTES.end())).unwrap_or(usize::MAX)
-}
 
 /// What lists are made from.
 pub(crate) struct Lists {
@@ -44,7 +25,7 @@ pub(crate) struct Lists {
 impl Lists {
     pub(crate) fn of(kv: Arc<dyn Kv>) -> Result<Self, Error> {
         let rows: Arc<dyn Rows> = Arc::new(HistoryRows(VisibleRows::new(Arc::clone(&kv))));
-        let index = Index::new(Arc::clone(&kv), Arc::clone(&rows), cache_bytes_max())?;
+        let index = Index::new(Arc::clone(&kv), Arc::clone(&rows), memory::part())?;
         Ok(Self { kv: Arc::new(IndexedKv::new(kv, index.clone())), rows, index })
     }
 }
@@ -93,20 +74,4 @@ fn of(run: VisibleRun) -> Run {
 fn to(run: &Run) -> VisibleRun {
     let Run { namespace_id, workflow_id, run_id } = run.clone();
     VisibleRun { namespace_id, workflow_id, run_id }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_index_takes_a_share_of_the_memory_that_there_is() {
-        let share =
-            |meminfo: &str, limits: &[&str]| share_of_memory(meminfo, limits.iter().map(|&limit| limit.to_owned()));
-        let machine = "MemTotal:       16777216 kB\nMemFree: 1 kB\n";
-        assert_eq!(share(machine, &["max\n"]), 1 << 30);
-        assert_eq!(share(machine, &["4294967296\n"]), 256 << 20);
-        assert_eq!(share(machine, &["1048576\n"]), 64 << 20);
-        assert_eq!(share("", &[]), 64 << 20);
-    }
 }

@@ -31,9 +31,8 @@ fn framed(flag: u8, message: &[u8]) -> Vec<u8> {
 
 fn read(bytes: &[u8], cut: usize, encoding: Encoding, max: usize) -> Result<Bytes, Status> {
     let pieces = bytes.chunks(cut.max(1)).map(Bytes::copy_from_slice).collect();
-    futures_util::FutureExt::now_or_never(super::read(Pieces(pieces), max))
-        .expect("never waits")?
-        .message(encoding, max)
+    let reading = async { announced(Pieces(pieces), max).await?.read(cut.is_multiple_of(2)).await };
+    futures_util::FutureExt::now_or_never(reading).expect("never waits")?.message(encoding, max)
 }
 
 proptest! {

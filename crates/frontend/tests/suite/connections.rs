@@ -59,8 +59,12 @@ struct Client {
 
 impl Server {
     fn new() -> Self {
+        Self::with(Config::default())
+    }
+
+    fn with(config: Config) -> Self {
         let (fake, (pipes, accepted), mut running) = (Fake::new(), mpsc::channel(1), JoinSet::new());
-        let service = fake.service();
+        let service = fake.service_with(config);
         let serving = service.clone();
         running.spawn(async move { serving.serve(Box::new(Pipes(accepted)), CancellationToken::new()).await.unwrap() });
         Self { _running: running, fake, service, pipes }
@@ -73,16 +77,19 @@ impl Server {
     }
 
     async fn connect(&self) -> Client {
-        let mut builder = h2::client::Builder::new();
-        let handshake = builder.initial_connection_window_size(1 << 30).handshake(self.pipe().await);
-        let (requests, running) = handshake.await.unwrap();
-        let mut connection = JoinSet::new();
-        connection.spawn(async move { drop(running.await) });
-        Client { requests, connection }
+        Client::over(self.pipe().await).await
     }
 }
 
 impl Client {
+    async fn over(pipe: DuplexStream) -> Self {
+        let mut builder = h2::client::Builder::new();
+        let (requests, running) = builder.initial_connection_window_size(1 << 30).handshake(pipe).await.unwrap();
+        let mut connection = JoinSet::new();
+        connection.spawn(async move { drop(running.await) });
+        Self { requests, connection }
+    }
+
     async fn send(&mut self, path: &str, message: &impl Message) -> (ResponseFuture, SendStream<Bytes>) {
         let request = Request::post(format!("http://a/{path}")).header("content-type", "application/grpc");
         let request = request.header("grpc-timeout", "60S").body(()).unwrap();
@@ -118,6 +125,12 @@ async fn message(answer: ResponseFuture) -> Vec<u8> {
     bytes.split_off(PREFIX_BYTES)
 }
 
+async fn assert_no_room(answer: ResponseFuture) {
+    let status = tonic::Status::from_header_map(answer.await.unwrap().headers()).expect("an error");
+    assert_eq!(status.code(), tonic::Code::ResourceExhausted);
+    assert!(status.message().contains("limits.in-flight-size is 400000 bytes"), "{status}");
+}
+
 /// Time passes only when nobody can go on.
 async fn settle() {
     sleep(Duration::from_millis(1)).await;
@@ -147,6 +160,24 @@ async fn calls_end_with_their_stream_or_their_connection_wherever_they_run() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn calls_that_were_given_up_before_the_server_has_seen_them_do_nothing() {
+    let server = Server::new();
+    let (near, far) = duplex(PIPE_BYTES);
+    let mut client = Client::over(near).await;
+    let mut given_up = Vec::new();
+    for _ in 0..100 {
+        given_up.push(client.poll().await);
+    }
+    settle().await;
+    given_up.iter_mut().for_each(|(_, stream)| stream.send_reset(Reason::CANCEL));
+    settle().await;
+    let wanted = client.signal(0).await.0;
+    server.pipes.send(far).await.unwrap();
+    assert_eq!(message(wanted).await, b"");
+    assert_eq!(server.fake.matching.lock().unwrap().len(), 0);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_crowd_is_answered() {
     let server = Server::new();
     let mut client = server.connect().await;
@@ -157,6 +188,29 @@ async fn a_crowd_is_answered() {
         answers.push(client.signal(0).await.0);
     }
     assert!(join_all(answers.into_iter().map(message)).await.iter().all(|answer| answer == b"done"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn large_requests_beyond_the_budget_are_refused_until_others_have_ended() {
+    const LARGE: usize = 100_000;
+    let server = Server::with(Config { in_flight_bytes_max: 4 * LARGE, ..Config::default() });
+    *server.fake.park.lock().unwrap() = true;
+    let (mut greedy, mut other) = (server.connect().await, server.connect().await);
+    let mut admitted = vec![greedy.signal(LARGE).await, greedy.signal(LARGE).await];
+    let mut refused = Vec::new();
+    // More than `h2` bears of streams that go on after it has forgotten them.
+    for _ in 0..1500 {
+        refused.push(greedy.signal(LARGE).await.0);
+    }
+    join_all(refused.into_iter().map(assert_no_room)).await;
+    admitted.extend([greedy.signal(0).await, other.signal(LARGE).await]);
+    settle().await;
+    assert_eq!(server.fake.parked(), 4);
+    admitted[0].1.send_reset(Reason::CANCEL);
+    settle().await;
+    admitted.push(greedy.signal(LARGE).await);
+    settle().await;
+    assert_eq!(server.fake.parked(), 4);
 }
 
 #[tokio::test(start_paused = true)]

@@ -57,8 +57,12 @@ impl Fake {
     }
 
     pub(crate) fn service(self: &Arc<Self>) -> Service {
+        self.service_with(Config::default())
+    }
+
+    pub(crate) fn service_with(self: &Arc<Self>, config: Config) -> Service {
         let shutdown_grace = Duration::from_millis(1500);
-        let config = Config { cluster_id: "cluster".to_owned(), shutdown_grace, ..Config::default() };
+        let config = Config { cluster_id: "cluster".to_owned(), shutdown_grace, ..config };
         let backend: Arc<dyn Backend> = Arc::clone(self) as _;
         Service::new(config, backend, Arc::new(SystemClock), Arc::new(SeededEntropy::new(1)))
     }

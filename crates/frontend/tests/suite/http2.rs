@@ -31,7 +31,10 @@ struct Running {
 }
 
 async fn run(fake: &Arc<Fake>) -> Running {
-    let service = fake.service();
+    serve(fake.service()).await
+}
+
+async fn serve(service: frontend::Service) -> Running {
     let listener = TcpNet.listen("127.0.0.1:0").await.expect("a port");
     let address = format!("http://{}", listener.local_addr().expect("an address"));
     let shutdown = CancellationToken::new();
@@ -76,6 +79,18 @@ async fn calls_make_the_round_trip() {
     let status = ask(&running.client, "SignalWorkflowExecution", &signal(5 << 20)).await.expect_err("too large");
     assert_eq!(status.code(), Code::ResourceExhausted);
     assert!(status.message().starts_with("grpc: received message larger than max ("), "{}", status.message());
+}
+
+#[tokio::test]
+async fn a_compressed_request_counts_with_what_it_becomes() {
+    let fake = Fake::new();
+    *fake.park.lock().unwrap() = true;
+    let running =
+        serve(fake.service_with(frontend::Config { in_flight_bytes_max: 1 << 20, ..Default::default() })).await;
+    let (client, request) = (running.client.gzip(), signal(1 << 20));
+    let both = [(); 2].map(|()| Box::pin(ask(&client, "SignalWorkflowExecution", &request)));
+    let first = futures_util::future::select_all(both).await.0;
+    assert_eq!(first.expect_err("no room").code(), Code::ResourceExhausted);
 }
 
 #[tokio::test]

@@ -330,13 +330,19 @@ pub(crate) const KEYS: &[Key] = &[
         name: "limits.connections",
         kind: Kind::Integer { min: 1, max: COUNT },
         default: "10000",
-        doc: "Connections of clients at once. More are closed at once.",
+        doc: "Connections of clients at once. More are closed at once. They get no more than three quarters or so of the open files that the process may have (`ulimit -Hn`).",
     },
     Key {
         name: "limits.connections-per-address",
         kind: Kind::Integer { min: 1, max: COUNT },
         default: "5000",
         doc: "Connections of clients at once from one IP address. More are closed at once.",
+    },
+    Key {
+        name: "limits.in-flight-size",
+        kind: Kind::Bytes,
+        default: "",
+        doc: "Requests over gRPC with 32 KiB or more that are under way at once; one connection gets half. More are refused with `RESOURCE_EXHAUSTED`, and SDKs try again. Without it, or with 0: a sixteenth of the memory, 64 MiB to 4 GiB.",
     },
     Key {
         name: "limits.blob-size-error",

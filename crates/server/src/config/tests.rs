@@ -46,20 +46,20 @@ fn a_node_has_a_name_and_a_place() {
 #[test]
 fn defaults_are_those_of_the_crates() {
     let Config { options, .. } = Config::of(file(document::EXAMPLE), Profile::Cluster).expect("valid");
-    assert_eq!(options.frontend, frontend::Config::default());
+    assert_eq!(options.frontend, frontend::Config { in_flight_bytes_max: memory::part(), ..Default::default() });
     let (ours, theirs) = (options.history.limits, history::Config::default().limits);
     assert_eq!(format!("{ours:?}"), format!("{theirs:?}"));
 }
 
 #[test]
 fn each_limit_reaches_its_crate() {
-    let text = "[limits]\nconnections = 7\nblob-size-error = \"1KiB\"\nmemo-size-error = 2000\n\
+    let text = "[limits]\nconnections = 7\nin-flight-size = \"9MiB\"\nblob-size-error = \"1KiB\"\nmemo-size-error = 2000\n\
                 history-count-error = 100\nhistory-size-error = \"1MiB\"\n\
                 [callbacks]\naddresses = [\"*.example\"]\ninsecure = true\n";
     let mut settings = file(document::EXAMPLE);
     settings.text(Path::new("limits.toml"), text);
     let Config { options, .. } = Config::of(settings, Profile::Cluster).expect("valid");
-    assert_eq!(options.frontend.connections_max, 7);
+    assert_eq!((options.frontend.connections_max, options.frontend.in_flight_bytes_max), (7, 9 << 20));
     assert_eq!((options.frontend.limits.blob_bytes_max, options.history.limits.blob_bytes_max), (1024, 1024));
     assert_eq!((options.frontend.limits.memo_bytes_max, options.history.limits.memo_bytes_max), (2000, 2000));
     assert_eq!(options.history.limits.history_events_max, 100);
