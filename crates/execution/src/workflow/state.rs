@@ -281,6 +281,7 @@ impl State {
         self.status() == WorkflowExecutionStatus::Running
     }
 
+    /// Without the payloads that no later run can need, see `apply::kept_of_start`.
     pub(crate) fn start(&self) -> &WorkflowExecutionStartedEventAttributes {
         match self.run.start_event.as_ref().and_then(|event| event.attributes.as_ref()) {
             Some(Attributes::WorkflowExecutionStartedEventAttributes(start)) => start,

@@ -4,9 +4,12 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use temporalio_protos::temporal::api::common::v1::WorkflowExecution;
+use temporalio_protos::temporal::api::common::v1::{Payload, Payloads, RetryPolicy, WorkflowExecution};
 use temporalio_protos::temporal::api::enums::v1::HistoryEventFilterType;
-use temporalio_protos::temporal::api::workflowservice::v1::GetWorkflowExecutionHistoryRequest;
+use temporalio_protos::temporal::api::history::v1::history_event::Attributes;
+use temporalio_protos::temporal::api::workflowservice::v1::{
+    GetWorkflowExecutionHistoryRequest, StartWorkflowExecutionRequest,
+};
 
 use crate::client::{QUEUE, complete_workflow, schedule_activity};
 use crate::world::{Life, World};
@@ -50,6 +53,38 @@ fn a_workflow_with_one_activity() {
         assert!(rows <= ROWS_MAX, "{rows} rows");
         assert!(state <= STATE_BYTES_MAX, "{state} bytes for the state");
         assert!(log <= LOG_BYTES_MAX, "{log} bytes in the log");
+    });
+}
+
+#[test]
+fn an_input_is_stored_once_unless_another_run_may_be_started_with_it() {
+    const INPUT_BYTES: usize = 100_000;
+    let input = Some(Payloads { payloads: vec![Payload { data: vec![7; INPUT_BYTES], ..Payload::default() }] });
+    let world = World::new();
+    world.live(async |life| {
+        let written = || world.counts.written_bytes.load(Ordering::Relaxed);
+        for (id, retry_policy, cron, copies) in
+            [("plain", None, "", 1), ("retry", Some(RetryPolicy::default()), "", 2), ("cron", None, "@every 2s", 2)]
+        {
+            let before = written();
+            let request = StartWorkflowExecutionRequest {
+                input: input.clone(),
+                retry_policy,
+                cron_schedule: cron.into(),
+                workflow_run_timeout: Duration::from_secs(5).try_into().ok(),
+                ..life.client.start_request(id)
+            };
+            let first_run = life.client.start_with(request).await.unwrap().run_id;
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            assert_eq!((written() - before) / INPUT_BYTES, copies, "{id}");
+            tokio::time::sleep(Duration::from_secs(10)).await;
+            let latest = life.client.events_of_run(id, "").await.remove(0).attributes;
+            let Some(Attributes::WorkflowExecutionStartedEventAttributes(start)) = latest else { panic!("{id}") };
+            assert!(start.input == input, "{id}");
+            assert_eq!(start.continued_execution_run_id == first_run, copies == 2, "{id}");
+            // Or its next runs would count for the next row.
+            let _ = life.client.terminate(id).await;
+        }
     });
 }
 

@@ -63,12 +63,24 @@ fn apply_at_once(state: &mut State, event: &HistoryEvent, attributes: &Attribute
     }
 }
 
+/// Payloads are in history. The state has them again only where a retry or a cron may start another run with them.
+fn kept_of_start(event: &HistoryEvent) -> HistoryEvent {
+    let mut kept = event.clone();
+    if let Some(Attributes::WorkflowExecutionStartedEventAttributes(start)) = &mut kept.attributes {
+        start.continued_failure = None;
+        if start.retry_policy.is_none() && start.cron_schedule.is_empty() {
+            (start.input, start.header, start.last_completion_result) = (None, None, None);
+        }
+    }
+    kept
+}
+
 /// The run as a whole.
 fn apply_workflow_event(state: &mut State, event: &HistoryEvent, attributes: &Attributes) {
     use Attributes as A;
     match attributes {
         A::WorkflowExecutionStartedEventAttributes(a) => {
-            Arc::make_mut(&mut state.run).start_event = Some(Box::new(event.clone()));
+            Arc::make_mut(&mut state.run).start_event = Some(Box::new(kept_of_start(event)));
             state.core.set_status(Status::Running);
             state.core.most_recent_worker_version_stamp.clone_from(&a.source_version_stamp);
             if !duration::value(a.first_workflow_task_backoff.as_ref()).is_zero() {
