@@ -36,8 +36,10 @@ impl Writes {
     pub fn take(&mut self) -> Self {
         self.last_bytes = self.encoded.len();
         if self.encoded.capacity() > BUFFER_BYTES_MAX {
-            // It has grown by doubling: neither the log nor the next writes are to keep what is left of it.
-            return Self { encoded: mem::take(&mut self.encoded)[..].into(), last_bytes: 0 };
+            // It may have grown by doubling: neither the log nor the next writes are to keep what is left of it.
+            let large = mem::take(&mut self.encoded);
+            let fits = large.capacity() - large.len() <= large.len() / 8;
+            return Self { encoded: if fits { large } else { large[..].into() }, last_bytes: 0 };
         }
         Self { encoded: self.encoded.split(), last_bytes: 0 }
     }
@@ -96,7 +98,9 @@ impl Writes {
     /// Not by `reserve`, which goes by the size of the last buffer and not by the load.
     fn move_to_room_for(&mut self, bytes: usize) {
         let usual = (PROPOSALS_PER_BUFFER * self.last_bytes).clamp(BUFFER_BYTES_MIN, BUFFER_BYTES_MAX);
-        let mut buffer = BytesMut::with_capacity(usual.max(bytes + self.encoded.len()));
+        // Small rows follow a large one, which is not to be moved for them.
+        let more = self.encoded.len().max(bytes / 32);
+        let mut buffer = BytesMut::with_capacity(usual.max(bytes + more));
         buffer.extend_from_slice(&self.encoded);
         self.encoded = buffer;
     }
@@ -183,6 +187,15 @@ mod tests {
         let whole = Writes::from(batch.clone()).behind(b"");
         let mut rest = &whole[..];
         assert_eq!(std::iter::from_fn(|| take_op(&whole, &mut rest)).collect::<Vec<_>>(), batch.ops);
+    }
+
+    #[test]
+    fn a_large_row_stays_where_it_was_written() {
+        let mut writes = Writes::default();
+        writes.put(b"large", &vec![0; 4 * BUFFER_BYTES_MAX]);
+        let place = writes.encoded.as_ptr();
+        writes.put(b"small", &[0; 1000]);
+        assert_eq!(writes.take().encoded.as_ptr(), place);
     }
 
     #[test]
