@@ -66,6 +66,16 @@ impl Slot {
         self.window(key, windows, now).saturating_sub(self.matcher.tasks_of(rank))
     }
 
+    /// Has a shard stand in line if its `next` task has to wait, and says whether it does.
+    fn hold(&mut self, key: &Key, shard: u32, next: Option<Rank>, windows: Windows, now: Duration) -> bool {
+        let waiting = next.filter(|rank| self.line.is_before(*rank) || self.room(key, *rank, windows, now) == 0);
+        match waiting {
+            Some(rank) => self.line.join(shard, rank),
+            None => self.line.leave(shard),
+        }
+        waiting.is_some()
+    }
+
     /// Gives room to those in line, for about as many tasks as were taken lately: a shard may have to read all its
     /// rows for each demand.
     pub(super) fn demand(&mut self, key: &Key, windows: Windows, leases: &mut Leases, now: Duration) {
@@ -121,15 +131,11 @@ impl State {
             count::unpolled(namespace, key, answer.accepted.into());
         }
         let backlog = backlog_of(&offer);
-        let has_to_wait = |rank: &Rank| slot.line.is_before(*rank) || slot.room(key, *rank, windows, now) == 0;
-        match backlog.keys().next().copied().filter(|rank| can_be_held(&offer) && has_to_wait(rank)) {
-            // Its demand is on the way, or it has yet to find its tasks.
-            _ if is_empty && !backlog.is_empty() && slot.line.has_grant(offer.shard_id) => {}
-            Some(rank) => {
-                slot.line.join(offer.shard_id, rank);
-                answer.is_held = true;
-            }
-            None => slot.line.leave(offer.shard_id),
+        // Its demand is on the way, or it has yet to find its tasks.
+        let keeps_grant = is_empty && !backlog.is_empty() && slot.line.has_grant(offer.shard_id);
+        if !keeps_grant {
+            let next = backlog.keys().next().copied().filter(|_| can_be_held(&offer));
+            answer.is_held = slot.hold(key, offer.shard_id, next, windows, now);
         }
         if !backlog.is_empty() {
             self.leases.note_told(offer.shard_id);

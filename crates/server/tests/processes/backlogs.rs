@@ -1,5 +1,6 @@
 //! Tasks that wait for workers, as `bench` leaves and takes them.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use prost::Message;
@@ -28,8 +29,7 @@ async fn call<R: Message + Default>(address: &str, rpc: &str, request: &impl Mes
     call_at(address, rpc, request, Duration::from_secs(5)).await.ok()
 }
 
-/// Leaders of a new cluster move, and the next one may count again what is in the window.
-async fn until_counted(address: &str, queues: u32, tasks: i64) {
+async fn until_counted(address: &str, queues: u32, tasks: RangeInclusive<i64>) {
     for queue in 0..queues {
         let request = DescribeTaskQueueRequest {
             namespace: "default".into(),
@@ -40,13 +40,13 @@ async fn until_counted(address: &str, queues: u32, tasks: i64) {
         };
         let mut counted = None;
         let counting = async {
-            while !counted.is_some_and(|counted| (tasks..=tasks + WINDOW).contains(&counted)) {
+            while !counted.is_some_and(|counted| tasks.contains(&counted)) {
                 let answer: Option<DescribeTaskQueueResponse> = call(address, "DescribeTaskQueue", &request).await;
                 counted = answer.and_then(|answer| answer.stats).map(|stats| stats.approximate_backlog_count);
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         };
-        assert!(tokio::time::timeout(PATIENCE, counting).await.is_ok(), "{counted:?} of {tasks} in queue {queue}");
+        assert!(tokio::time::timeout(PATIENCE, counting).await.is_ok(), "{counted:?} for {tasks:?} in queue {queue}");
     }
 }
 
@@ -55,9 +55,11 @@ async fn backlogs_beyond_their_windows_are_counted_and_taken_when_a_node_has_die
     let mut trio = Trio::start(&[]);
     let address = trio.grpc[0].clone();
     bench(&address, "--scenario start --leave-open --verify-max 0 --queues 3 --count 4500");
-    until_counted(&address, 3, 1500).await;
+    // Leaders of a new cluster move, and the next one may count again what is in the window.
+    until_counted(&address, 3, 1500..=1500 + WINDOW).await;
     trio.nodes[2].kill();
     bench(&address, "--scenario drain --queues 3 --count 4500");
+    until_counted(&address, 3, 0..=0).await;
 }
 
 #[tokio::test]

@@ -69,7 +69,7 @@ impl Dispatch {
     }
 
     fn list(&mut self, key: Arc<QueueKey>) {
-        if self.queues.get_mut(&key).is_some_and(|queue| !std::mem::replace(&mut queue.is_listed, true)) {
+        if self.queues.get_mut(&key).is_some_and(Queue::list) {
             self.listed.push_back(key);
         }
     }
@@ -77,7 +77,7 @@ impl Dispatch {
     fn list_all(&mut self, is_among: impl Fn(&Queue) -> bool) {
         for (key, queue) in self.queues.iter_mut().filter(|(_, queue)| is_among(queue)) {
             queue.lease = 0;
-            if !std::mem::replace(&mut queue.is_listed, true) {
+            if queue.list() {
                 self.listed.push_back(Arc::clone(key));
             }
         }

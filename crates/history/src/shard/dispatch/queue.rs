@@ -80,6 +80,11 @@ impl Queue {
             && self.cut.is_none()
     }
 
+    /// Says whether it was not listed before.
+    pub(super) fn list(&mut self) -> bool {
+        !std::mem::replace(&mut self.is_listed, true)
+    }
+
     /// Whether something would be lost with the node that has the partition.
     pub(super) fn relies_on_lease(&self) -> bool {
         self.out > 0 || self.told > 0 || self.pause == Some(Pause::Held)

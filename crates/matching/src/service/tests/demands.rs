@@ -240,3 +240,15 @@ async fn a_shard_of_the_last_version_is_not_held_and_need_not_queue() {
     })
     .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_query_passes_a_full_window_and_its_line() {
+    with_service(|bed| async move {
+        assert_eq!(shard(&bed, 1).gets(0..5, 9).await, (3, true));
+        let mut asked = pin!(bed.call(key(WF, false), queries::query()));
+        assert!(futures_util::poll!(&mut asked).is_pending());
+        let body = bed.poll(WF, false, "a").await.await.unwrap().unwrap();
+        assert_eq!(PollWorkflowTaskQueueResponse::decode(body).unwrap().attempt, 5);
+    })
+    .await;
+}

@@ -2,7 +2,7 @@
 
 use super::*;
 
-fn query() -> Request {
+pub(super) fn query() -> Request {
     let task = PollWorkflowTaskQueueResponse { attempt: 5, ..Default::default() };
     Request::DispatchQuery(DispatchQuery {
         task: task.encode_to_vec().into(),
