@@ -65,6 +65,8 @@ moments! {
     TaskAdopted,
     /// A worker that had a workflow task was silent for too long.
     TaskTimedOut,
+    /// Committed entries waited for room in the store.
+    StoreWithoutRoom,
     /// A shard that was held got a demand for its tasks.
     TasksDemanded,
     /// A shard found out that matching might have forgotten it.

@@ -14,13 +14,12 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use prost::Message;
-use storage::{Batch, GroupId, Kv, checkpoint_pair};
+use storage::{Batch, GroupId, Kv, blocking, checkpoint_pair};
 
 use crate::codec::proto::replica::State;
 use crate::codec::{DecodeError, encode, proto};
 use crate::handler::Incoming;
 use crate::host::{Inner, Replica};
-use crate::machine::blocking;
 use crate::{ApplyObserver, Group, Host, HostError, Role, install, keys, log};
 
 /// What a node has of a group.

@@ -15,7 +15,7 @@ use futures_util::{Stream, StreamExt};
 use openraft::EntryPayload;
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
 use prost::Message;
-use storage::{Batch, GroupId, Kv};
+use storage::{Batch, GroupId, Kv, blocking};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::DropGuard;
@@ -35,6 +35,8 @@ pub(crate) const FIRST_EPOCH: u64 = 1;
 
 /// Entries are applied in one write until it holds this many bytes.
 const WRITE_BYTES: usize = 1 << 20;
+/// A store that has no room is writing a file, which takes a hundred times as long.
+const ROOM_POLL: std::time::Duration = std::time::Duration::from_millis(10);
 
 /// How far the state has come. On disk it is the `Applied` message.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -148,15 +150,6 @@ impl Store {
     }
 }
 
-/// Runs a call that waits for the disk without holding up other tasks of a server. A
-/// simulation has one thread and no disk to wait for, so there it just runs.
-pub(crate) fn blocking<T>(call: impl FnOnce() -> T) -> T {
-    match tokio::runtime::Handle::try_current().map(|handle| handle.runtime_flavor()) {
-        Ok(tokio::runtime::RuntimeFlavor::MultiThread) => tokio::task::block_in_place(call),
-        _ => call(),
-    }
-}
-
 /// The state machine as openraft drives it.
 pub(crate) struct Machine {
     store: Arc<Store>,
@@ -225,10 +218,15 @@ impl Machine {
         Ok(())
     }
 
-    fn flush(&mut self, pending: &mut Pending) -> Result<(), io::Error> {
+    async fn flush(&mut self, pending: &mut Pending) -> Result<(), io::Error> {
         let Pending { mut batch, observed, responders, entries, .. } = std::mem::take(pending);
         if entries == 0 {
             return Ok(());
+        }
+        let started = Instant::now();
+        while !self.store.kv.make_room().map_err(io::Error::other)? {
+            Reached::StoreWithoutRoom.note();
+            tokio::time::sleep(ROOM_POLL).await;
         }
         batch.put(keys::applied(self.store.group), self.record.to_bytes());
         if Planted::AppliedAheadOfData.is_on() {
@@ -236,7 +234,6 @@ impl Machine {
             ahead.put(keys::applied(self.store.group), self.record.to_bytes());
             self.store.kv.write(ahead).map_err(io::Error::other)?;
         }
-        let started = Instant::now();
         self.store.kv.write(batch).map_err(io::Error::other)?;
         metrics::RAFT_APPLY_SECONDS.record([count::kind(self.store.group)], started.elapsed());
         for (index, batch) in &observed {
@@ -268,10 +265,10 @@ impl RaftStateMachine<TypeConfig> for Machine {
             self.step(entry, &mut pending)?;
             pending.responders.extend(responder);
             if pending.bytes >= WRITE_BYTES {
-                self.flush(&mut pending)?;
+                self.flush(&mut pending).await?;
             }
         }
-        self.flush(&mut pending)
+        self.flush(&mut pending).await
     }
 
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<SnapshotBuilder> {

@@ -24,13 +24,13 @@ use openraft::raft::{
     TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use prost::Message;
-use storage::GroupId;
+use storage::{GroupId, blocking};
 use tokio::time::Instant;
 
 use crate::codec::{self, DecodeError, proto};
 use crate::copy::Pace;
 use crate::gather::Gatherer;
-use crate::machine::{Store, blocking};
+use crate::machine::Store;
 use crate::snapshot::{SnapshotData, SnapshotView};
 use crate::types::{Snapshot, TypeConfig, Vote};
 use crate::window::Windows;

@@ -10,12 +10,12 @@ use std::sync::{Arc, OnceLock};
 use base::Planted;
 use bytes::Bytes;
 use openraft::storage::RaftSnapshotBuilder;
-use storage::{KvSnapshot, Pairs, Scan};
+use storage::{KvSnapshot, Pairs, Scan, blocking};
 use tokio::sync::OwnedMutexGuard;
 
 use crate::handler::Incoming;
 use crate::keys;
-use crate::machine::{Record, Store, blocking};
+use crate::machine::{Record, Store};
 use crate::types::{Snapshot, SnapshotMeta, TypeConfig};
 
 /// Pairs read at once while a page is filled.

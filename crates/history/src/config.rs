@@ -17,6 +17,8 @@ pub struct Config {
     pub batch_bytes_max: usize,
     /// Batches proposed and not yet committed.
     pub pipeline_depth: usize,
+    /// Of the node: bytes of batches that are committed and not yet in the store. Beyond that requests wait.
+    pub unapplied_bytes_max: usize,
     /// Of the node: runs kept in memory. Those with a started workflow task are kept beyond it.
     pub cache_runs_max: usize,
     /// Of the node: runs kept in memory that are closed, deleted or far back in a backlog, for those who wait
@@ -94,6 +96,7 @@ impl Default for Config {
             batch_inputs_max: 512,
             batch_bytes_max: 1 << 20,
             pipeline_depth: 4,
+            unapplied_bytes_max: 64 << 20,
             cache_runs_max: 50_000,
             cache_cold_runs_max: 1024,
             cache_bytes_max: 96 << 20,
@@ -153,6 +156,7 @@ impl Config {
             cache_runs_max: share(self.cache_runs_max, RUNS_MIN),
             cache_cold_runs_max: share(self.cache_cold_runs_max, RUNS_MIN),
             cache_bytes_max: share(self.cache_bytes_max, CACHE_BYTES_MIN),
+            unapplied_bytes_max: share(self.unapplied_bytes_max, CACHE_BYTES_MIN),
             timers_max: share(self.timers_max, TIMERS_MIN),
             dispatch_tasks_max: share(self.dispatch_tasks_max, TASKS_MIN),
             reports_max: share(self.reports_max, REPORTS_MIN),
@@ -167,6 +171,7 @@ impl Config {
             ("batch_inputs_max", self.batch_inputs_max),
             ("batch_bytes_max", self.batch_bytes_max),
             ("pipeline_depth", self.pipeline_depth),
+            ("unapplied_bytes_max", self.unapplied_bytes_max),
             ("cache_runs_max", self.cache_runs_max),
             ("timers_max", self.timers_max),
             ("timers_per_turn_max", self.timers_per_turn_max),

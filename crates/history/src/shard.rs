@@ -44,6 +44,7 @@ mod schedules;
 mod start;
 mod sweep;
 mod timers;
+mod unapplied;
 mod update;
 mod update_with_start;
 mod verify;

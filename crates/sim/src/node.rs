@@ -20,6 +20,7 @@ use crate::moves::Moves;
 use crate::net::SimNet;
 use crate::record::{Event, Record};
 use crate::run::{FOUNDERS, GRPC_PORT, node_name};
+use crate::state;
 
 const PEER_PORT: u16 = 7234;
 pub(crate) const SHARDS: u32 = 2;
@@ -66,7 +67,7 @@ impl Life {
             entropy: Arc::new(entropy),
             volumes: vec![Arc::new(machine.disk.clone())],
             disk: Arc::new(machine.disk.clone()),
-            kv: machine.state.open()?,
+            kv: state::slow(machine.state.open()?, seed, index),
             wal: wal_config(),
             writer: Writer::Task,
             archives: Default::default(),
@@ -183,6 +184,10 @@ fn configure(options: &mut Options, seed: u64) {
     if seed.is_multiple_of(3) {
         options.matching.tasks_per_partition_max = 1;
         options.matching.tasks_max = if seed % 9 < 6 { options.matching.tasks_max } else { 1 };
+    }
+    // Shards wait for a store that is slow, see `state::slow`.
+    if seed % 10 == 2 && !Planted::any() {
+        options.history.unapplied_bytes_max = 1;
     }
     // Each timer is a flood, and errands wait for each other.
     if seed % 4 == 1 {

@@ -2,8 +2,12 @@
 //! the one that servers use by default, on a disk of its own, for the other.
 
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
-use storage::{Kv, KvError, LsmConfig, LsmKv, MemoryDisk, MemoryKv, Pairs, Scan};
+use base::Planted;
+use bytes::Bytes;
+use storage::{Ahead, Batch, Kv, KvError, KvSnapshot, LsmConfig, LsmKv, MemoryDisk, MemoryKv, Pairs, Scan};
+use tokio::time::Instant;
 
 /// Small, so that a short run writes files and merges them.
 const CONFIG: LsmConfig =
@@ -71,5 +75,58 @@ impl State {
             }
         };
         pairs.unwrap_or_default()
+    }
+}
+
+/// A store that has no room now and then, so that what is committed is applied much later.
+struct Slow {
+    kv: Arc<dyn Kv>,
+    opened: Instant,
+    /// It has none at the end of each.
+    period: Duration,
+}
+
+const WITHOUT_ROOM: Duration = Duration::from_millis(900);
+
+/// For some seeds. Each node has its own period, so that they are slow alone and together.
+pub(crate) fn slow(kv: Arc<dyn Kv>, seed: u64, node: usize) -> Arc<dyn Kv> {
+    if seed % 5 != 2 || Planted::any() {
+        return kv;
+    }
+    Arc::new(Slow { kv, opened: Instant::now(), period: Duration::from_millis(3_100 + 700 * node as u64) })
+}
+
+impl Kv for Slow {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, KvError> {
+        self.kv.get(key)
+    }
+
+    fn scan(&self, scan: &Scan) -> Result<Pairs, KvError> {
+        self.kv.scan(scan)
+    }
+
+    fn read_ahead(&self, ahead: Ahead<'_>) {
+        self.kv.read_ahead(ahead);
+    }
+
+    fn make_room(&self) -> Result<bool, KvError> {
+        let within = self.opened.elapsed().as_millis() % self.period.as_millis();
+        Ok(within + WITHOUT_ROOM.as_millis() < self.period.as_millis() && self.kv.make_room()?)
+    }
+
+    fn write(&self, batch: Batch) -> Result<(), KvError> {
+        self.kv.write(batch)
+    }
+
+    fn snapshot(&self) -> Result<Arc<dyn KvSnapshot>, KvError> {
+        self.kv.snapshot()
+    }
+
+    fn checkpoint(&self) -> Result<(), KvError> {
+        self.kv.checkpoint()
+    }
+
+    fn check(&self) -> Result<(), KvError> {
+        self.kv.check()
     }
 }

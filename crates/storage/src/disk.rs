@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use cold::blocking;
 pub use memory::MemoryDisk;
 
 use crate::space::{Directory, Space, Volume};

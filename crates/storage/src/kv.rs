@@ -199,6 +199,9 @@ pub trait Kv: Send + Sync + 'static {
     fn scan(&self, scan: &Scan) -> Result<Pairs, KvError>;
     /// Has the device begin what a read would wait for. No answer depends on it.
     fn read_ahead(&self, ahead: Ahead<'_>);
+    /// Whether there is room for writes. There is none while they have outrun the device: who can waits, and asks again,
+    /// or a write will hold up its thread. One of those who ask may have to do the work, and holds up only its own task.
+    fn make_room(&self) -> Result<bool, KvError>;
     /// # Panics
     /// When a key is empty or longer than [`KEY_BYTES_MAX`].
     fn write(&self, batch: Batch) -> Result<(), KvError>;

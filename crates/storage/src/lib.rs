@@ -11,7 +11,7 @@ mod pair;
 mod space;
 mod wal;
 
-pub use disk::{Disk, DiskFile, MemoryDisk, OpenMode, RealDisk};
+pub use disk::{Disk, DiskFile, MemoryDisk, OpenMode, RealDisk, blocking};
 pub use kv::{
     Ahead, Batch, Engine, KEY_BYTES_MAX, Kv, KvError, KvSnapshot, LsmConfig, LsmKv, MemoryKv, Op, Pairs,
     PrefixExtractor, Scan, WatchedKv, behind_prefix, open_kv,

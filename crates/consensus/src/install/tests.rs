@@ -40,6 +40,10 @@ impl Kv for Dying {
         self.kv.write(batch)
     }
 
+    fn make_room(&self) -> Result<bool, KvError> {
+        Ok(true)
+    }
+
     fn snapshot(&self) -> Result<Arc<dyn KvSnapshot>, KvError> {
         self.kv.snapshot()
     }

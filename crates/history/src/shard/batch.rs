@@ -128,6 +128,7 @@ impl Building {
 /// A proposed batch.
 pub(super) struct InFlight {
     pub(super) seq: u64,
+    pub(super) bytes: usize,
     pub(super) proposed: Instant,
     pub(super) after: AfterCommit,
 }

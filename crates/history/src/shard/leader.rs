@@ -44,6 +44,7 @@ use super::readers::Readers;
 use super::reclaim::Reclaim;
 use super::sweep::Sweep;
 use super::timers::{TimerError, Timers};
+use super::unapplied::Unapplied;
 use super::update::{UpdateNews, Updates};
 use super::waiting::{Aim, Search};
 use crate::error;
@@ -138,8 +139,7 @@ pub(super) struct Leader {
     pub(super) next_seq: u64,
     pub(super) committed_seq: u64,
     pub(super) applied_seq: u64,
-    /// Sequence and log index of batches that are committed but not known to be applied.
-    pub(super) unapplied: VecDeque<(u64, u64)>,
+    pub(super) unapplied: Unapplied,
     in_flight: VecDeque<InFlight>,
     pace: Pace,
     /// Nothing is evaluated until then, unless a timer is due.
@@ -191,7 +191,7 @@ impl Leader {
             next_seq,
             committed_seq: next_seq - 1,
             applied_seq: next_seq - 1,
-            unapplied: VecDeque::new(),
+            unapplied: Unapplied::default(),
             in_flight: VecDeque::new(),
             pace: Pace::new(Instant::now()),
             paused_until: None,
@@ -279,8 +279,8 @@ impl Leader {
                 return false;
             }
         }
-        if let Some((_, index)) = self.unapplied.back() {
-            self.context.group.applied(*index).await;
+        if let Some(index) = self.unapplied.last_index() {
+            self.context.group.applied(index).await;
         }
         true
     }
@@ -347,7 +347,7 @@ impl Leader {
             let may_pull = self.has_room();
             let may_search = may_pull && breather.is_empty() && !flood.holds_tasks();
             let pull_max = self.context.config.batch_inputs_max;
-            let awaited = self.search.awaited();
+            let awaited = self.waits_for_store().or(self.search.awaited().filter(|_| may_search));
             let wake = self.next_wake(&flood);
             tokio::select! {
                 biased;
@@ -393,14 +393,24 @@ impl Leader {
                     pulled.reverse();
                 }
                 // After the requests: the search gives way to them, and this stays ready until it has begun.
-                () = self.context.group.applied(awaited.unwrap_or(0)), if awaited.is_some() && may_search => {}
+                () = self.context.group.applied(awaited.unwrap_or(0)), if awaited.is_some() => self.note_applied(),
                 () = rest_until(wake, alarm.as_mut()), if breather.is_empty() => {}
             }
         }
     }
 
     fn has_room(&self) -> bool {
-        self.in_flight.len() < self.context.config.pipeline_depth && self.paused_until.is_none()
+        !self.is_ahead() && self.paused_until.is_none()
+    }
+
+    /// Of the log or of the store, by as much as it may be.
+    fn is_ahead(&self) -> bool {
+        self.in_flight.len() >= self.context.config.pipeline_depth || self.waits_for_store().is_some()
+    }
+
+    /// Until which index of the log is applied.
+    fn waits_for_store(&self) -> Option<u64> {
+        self.unapplied.first_index().filter(|_| self.unapplied.is_full(self.context.config.unapplied_bytes_max))
     }
 
     fn end_pause(&mut self, flood: &Flood) {
@@ -518,21 +528,23 @@ impl Leader {
 
     /// What is written so far. Changes no run, so that drafts which are not recorded yet stay true.
     pub(super) fn propose_piece(&mut self) {
+        let bytes = self.building.bytes;
         let (writes, after) = self.building.take();
         let fence = Fence { term: self.term, seq: self.next_seq, shard_epoch: self.context.group.shard_epoch() };
         self.commits.push_back(Box::pin(self.context.group.propose(Proposal { fence, writes })));
         let proposed = Instant::now();
         let waiting = after.replies.len() + self.in_flight.iter().map(|other| other.after.replies.len()).sum::<usize>();
         self.paused_until = self.pace.pause(waiting, self.now).map(|pause| proposed + pause);
-        self.in_flight.push_back(InFlight { seq: self.next_seq, proposed, after });
+        self.in_flight.push_back(InFlight { seq: self.next_seq, bytes, proposed, after });
         self.next_seq += 1;
     }
 
     fn on_commit(&mut self, commit: Result<Proposed, ProposeError>) -> Result<(), Stop> {
         let Proposed { index } = commit.map_err(Stop::Propose)?;
-        let InFlight { seq, proposed, after } = self.in_flight.pop_front().expect("one commit for each proposal");
+        let InFlight { seq, bytes, proposed, after } =
+            self.in_flight.pop_front().expect("one commit for each proposal");
         self.committed_seq = seq;
-        self.unapplied.push_back((seq, index));
+        self.unapplied.push(seq, index, bytes);
         self.pace.note_commit(proposed, Instant::now());
         self.act(after);
         Ok(())
@@ -604,16 +616,10 @@ impl Leader {
     }
 
     fn note_applied(&mut self) {
-        if self.unapplied.is_empty() {
+        if self.unapplied.first_index().is_none() {
             return;
         }
-        let applied_index = self.context.group.applied_index();
-        while let Some((seq, index)) = self.unapplied.front()
-            && *index <= applied_index
-        {
-            self.applied_seq = *seq;
-            self.unapplied.pop_front();
-        }
+        self.applied_seq = self.unapplied.note_applied(self.context.group.applied_index()).unwrap_or(self.applied_seq);
         self.timers.applied(self.applied_seq);
     }
 
@@ -633,8 +639,8 @@ impl Leader {
     }
 
     fn next_wake(&self, flood: &Flood) -> Instant {
-        if self.in_flight.len() >= self.context.config.pipeline_depth {
-            // Nothing is evaluated before a commit, which wakes the loop.
+        if self.is_ahead() {
+            // Nothing is evaluated before the log or the store gets on, which wakes the loop.
             return Instant::now() + SLEEP_MAX;
         }
         let now = self.context.clock.now();

@@ -60,13 +60,13 @@ impl Leader {
             self.dispatch.take_overflow(config.dispatch_tasks_max)
         };
         if let Some(aim) = aim {
-            self.search.want(aim, self.unapplied.back().map_or(0, |(_, index)| *index));
+            self.search.want(aim, self.unapplied.last_index().unwrap_or(0));
         }
     }
 
     /// Offers the tasks of runs whose PENDING rows were read.
     pub(super) fn scan_pending(&mut self) -> Result<Remains, Stop> {
-        let is_applied = |index| self.unapplied.front().is_none_or(|(_, unapplied)| index < *unapplied);
+        let is_applied = |index| self.unapplied.first_index().is_none_or(|unapplied| index < unapplied);
         if self.search.awaited().is_some_and(is_applied) && self.search.begin() {
             self.dispatch.end(Round::Partial);
         }

@@ -173,6 +173,10 @@ mod tests {
             self.kv.write(batch)
         }
 
+        fn make_room(&self) -> Result<bool, KvError> {
+            Ok(true)
+        }
+
         fn snapshot(&self) -> Result<Arc<dyn KvSnapshot>, KvError> {
             self.kv.snapshot()
         }

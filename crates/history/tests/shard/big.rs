@@ -2,7 +2,7 @@
 //! Bytes that reach the store and looks at stored events are counted, not time.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
@@ -32,6 +32,8 @@ pub(crate) struct Counts {
     event_reads: AtomicUsize,
     pub(crate) timer_reads: AtomicUsize,
     pub(crate) pending_reads: AtomicUsize,
+    /// Set by a test: the store has no room.
+    pub(crate) is_full: AtomicBool,
     /// The keys that were read ahead.
     pub(crate) announced: Mutex<BTreeSet<Vec<u8>>>,
     /// By table: reads that did not begin with one of those.
@@ -96,6 +98,10 @@ impl Kv for CountingKv {
         let written: usize = batch.ops.iter().map(bytes).sum();
         self.counts.written_bytes.fetch_add(written, Ordering::Relaxed);
         self.inner.write(batch)
+    }
+
+    fn make_room(&self) -> Result<bool, KvError> {
+        Ok(!self.counts.is_full.load(Ordering::Relaxed))
     }
 
     fn snapshot(&self) -> Result<Arc<dyn KvSnapshot>, KvError> {

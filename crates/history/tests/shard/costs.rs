@@ -88,6 +88,34 @@ fn an_input_is_stored_once_unless_another_run_may_be_started_with_it() {
     });
 }
 
+#[test]
+fn a_shard_goes_on_without_its_store_only_so_far() {
+    // By bytes, and by the number of batches.
+    for (bytes_max, signals) in [(10_000, 5..50), (usize::MAX, 500..513)] {
+        let mut world = World::new();
+        world.config.unapplied_bytes_max = bytes_max;
+        world.live(async |life| {
+            life.client.start("w").await;
+            world.counts.is_full.store(true, Ordering::Relaxed);
+            let mut answered = 0;
+            let waiting = loop {
+                let mut signal = Box::pin(life.client.signal("w", "s"));
+                match tokio::time::timeout(Duration::from_secs(2), &mut signal).await {
+                    Ok(answer) => answered += answer.map(|()| 1).unwrap(),
+                    Err(_) => break signal,
+                }
+                assert!(answered < signals.end);
+            };
+            assert!(signals.contains(&answered), "{answered}");
+            world.counts.is_full.store(false, Ordering::Relaxed);
+            tokio::time::timeout(Duration::from_millis(200), waiting).await.expect("the store wakes it").unwrap();
+            let info = life.client.describe("w").await.unwrap().workflow_execution_info.unwrap();
+            // Also the start, and its task.
+            assert_eq!(info.history_length, answered + 1 + 2);
+        });
+    }
+}
+
 /// The ids of their runs.
 async fn close_some(life: &Life) -> Vec<String> {
     let mut run_ids = Vec::new();

@@ -81,6 +81,10 @@ impl Kv for FaultyKv {
         self.kv.write(batch)
     }
 
+    fn make_room(&self) -> Result<bool, KvError> {
+        Ok(true)
+    }
+
     fn snapshot(&self) -> Result<Arc<dyn KvSnapshot>, KvError> {
         self.kv.snapshot()
     }

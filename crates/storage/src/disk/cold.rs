@@ -26,9 +26,18 @@ pub(super) fn read_at(file: &File, offset: u64, buf: &mut [u8]) -> io::Result<us
     }
 }
 
+/// Runs a call that waits for the disk without holding up other tasks of a server. A
+/// simulation has one thread and no disk to wait for, so there it just runs.
+pub fn blocking<T>(call: impl FnOnce() -> T) -> T {
+    if has_workers() { tokio::task::block_in_place(call) } else { call() }
+}
+
+fn has_workers() -> bool {
+    Handle::try_current().is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread)
+}
+
 fn aside<T>(wait: impl FnOnce() -> T) -> T {
-    let has_workers = Handle::try_current().is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread);
-    if !has_workers {
+    if !has_workers() {
         return wait();
     }
     let began = Instant::now();

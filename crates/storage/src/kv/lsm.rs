@@ -28,7 +28,9 @@ use std::io;
 use std::ops::Bound;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{
+    Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, TryLockError,
+};
 use std::thread::{self, JoinHandle};
 
 use bytes::Bytes;
@@ -41,13 +43,13 @@ use self::manifest::Manifest;
 use self::memtable::Memtable;
 pub use self::prefix::PrefixExtractor;
 use super::{Ahead, Batch, Kv, KvError, KvSnapshot, Op, Pairs, Scan};
-use crate::disk::Disk;
+use crate::disk::{Disk, blocking};
 
 /// How the engine uses memory and threads.
 #[derive(Clone, Copy, Debug)]
 pub struct LsmConfig {
     /// Rows in memory are flushed by the engine itself when nobody has asked for a
-    /// checkpoint until then. Three times as much is kept at most.
+    /// checkpoint until then. With twice as much there is no room; three times as much is kept at most.
     pub memtable_bytes: usize,
     pub cache_bytes: u64,
     /// Whether files are merged by a thread of the engine, or by who asks for a checkpoint.
@@ -191,6 +193,26 @@ impl Kv for LsmKv {
         }
     }
 
+    fn make_room(&self) -> Result<bool, KvError> {
+        let shared = &self.shared;
+        let has_room = || shared.read().bytes() < 2 * shared.config.memtable_bytes;
+        if has_room() {
+            return Ok(true);
+        }
+        self.check()?;
+        let alone = match shared.flushing.try_lock() {
+            Ok(alone) => alone,
+            Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
+            Err(TryLockError::WouldBlock) => return Ok(false),
+        };
+        // The engine's thread is merging, or a flush has just ended.
+        if !has_room() {
+            blocking(|| shared.flush_with(alone)).map_err(|error| shared.fail(&error))?;
+            self.merge_files();
+        }
+        Ok(true)
+    }
+
     fn write(&self, batch: Batch) -> Result<(), KvError> {
         batch.check_keys();
         self.check()?;
@@ -200,7 +222,7 @@ impl Kv for LsmKv {
             Op::Put { .. } | Op::DeleteRange { .. } => None,
         });
         let deleted: Vec<_> = deleted.collect();
-        let unflushed = {
+        let (sealed_bytes, is_overfull) = {
             let mut state = shared.write();
             state.version.files.iter().for_each(|file| file.prefetch(&deleted));
             let mut deleted = deleted.iter();
@@ -228,13 +250,15 @@ impl Kv for LsmKv {
             if state.active.bytes() >= shared.config.memtable_bytes {
                 state.seal();
             }
-            if state.version.sealed.len() > SEALED_MAX { usize::MAX } else { state.version.sealed_bytes() }
+            let is_overfull =
+                state.version.sealed.len() > SEALED_MAX || state.bytes() >= 3 * shared.config.memtable_bytes;
+            (state.version.sealed_bytes(), is_overfull)
         };
-        let memtable_bytes = shared.config.memtable_bytes;
-        if unflushed >= 2 * memtable_bytes || unflushed >= memtable_bytes && self.worker.is_none() {
-            return self.checkpoint();
+        let is_due = sealed_bytes >= shared.config.memtable_bytes;
+        if is_overfull || is_due && self.worker.is_none() {
+            return blocking(|| self.checkpoint());
         }
-        if unflushed >= memtable_bytes {
+        if is_due {
             self.merge_files();
         }
         Ok(())
@@ -242,7 +266,7 @@ impl Kv for LsmKv {
 
     fn snapshot(&self) -> Result<Arc<dyn KvSnapshot>, KvError> {
         if self.shared.read().version.sealed.len() >= SEALED_MAX {
-            self.checkpoint()?;
+            blocking(|| self.checkpoint())?;
         }
         let mut state = self.shared.write();
         state.seal();
@@ -274,6 +298,11 @@ impl KvSnapshot for LsmSnapshot {
 }
 
 impl State {
+    /// Of rows in memory.
+    fn bytes(&self) -> usize {
+        self.active.bytes() + self.version.sealed_bytes()
+    }
+
     fn seal(&mut self) {
         // An empty one goes, too: its arena has the bytes of all that was deleted.
         let table = std::mem::take(&mut self.active);
@@ -432,7 +461,10 @@ impl Shared {
 
     /// Makes everything written so far a sorted file, durably.
     fn flush(&self) -> io::Result<()> {
-        let _alone = lock(&self.flushing);
+        self.flush_with(lock(&self.flushing))
+    }
+
+    fn flush_with(&self, _alone: MutexGuard<'_, ()>) -> io::Result<()> {
         let version = {
             let mut state = self.write();
             state.seal();

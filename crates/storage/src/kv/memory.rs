@@ -91,6 +91,10 @@ impl Kv for MemoryKv {
         Ok(())
     }
 
+    fn make_room(&self) -> Result<bool, KvError> {
+        Ok(true)
+    }
+
     fn snapshot(&self) -> Result<Arc<dyn KvSnapshot>, KvError> {
         Ok(Arc::new(MemorySnapshot { map: self.lock().current.clone() }))
     }

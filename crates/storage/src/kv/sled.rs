@@ -132,6 +132,10 @@ impl Kv for SledKv {
         Ok(shared.tree.apply_batch(batch)?)
     }
 
+    fn make_room(&self) -> Result<bool, KvError> {
+        Ok(true)
+    }
+
     fn snapshot(&self) -> Result<Arc<dyn KvSnapshot>, KvError> {
         let replaced = Arc::new(Replaced::default());
         let mut snapshots = self.shared.snapshots.write().unwrap_or_else(PoisonError::into_inner);

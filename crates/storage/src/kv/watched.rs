@@ -86,6 +86,10 @@ impl Kv for WatchedKv {
         seen(&self.failure, true, timed("Write", || self.kv.write(batch)))
     }
 
+    fn make_room(&self) -> Result<bool, KvError> {
+        seen(&self.failure, true, self.kv.make_room())
+    }
+
     fn snapshot(&self) -> Result<Arc<dyn KvSnapshot>, KvError> {
         let snapshot = seen(&self.failure, false, timed("Snapshot", || self.kv.snapshot()))?;
         Ok(Arc::new(WatchedSnapshot { snapshot, failure: Arc::clone(&self.failure) }))

@@ -1,75 +1,25 @@
 //! Merges that take long, or more room than there is.
 
-use std::io;
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::sync::{Arc, Mutex};
 
-use storage::{Batch, Disk, DiskFile, Kv, LsmConfig, LsmKv, MemoryDisk, OpenMode, Scan, Space, Volume};
+use storage::{Batch, Disk, Kv, LsmConfig, LsmKv, MemoryDisk, Scan};
 
+use crate::observed::{Observed, Removal};
 use crate::random::Random;
 
 const ROW_BYTES: usize = 64 << 10;
 const MB: u64 = 1 << 20;
 
-/// A file of rows is about to be removed.
-struct Removal {
-    bytes: u64,
-    free: Option<u64>,
-}
-
-struct Observed {
-    disk: MemoryDisk,
-    removals: Sender<Removal>,
-    /// The engine's thread says that it begins its first file, and waits.
-    gate: Mutex<Option<(Sender<()>, Receiver<()>)>>,
-}
-
-impl Disk for Observed {
-    fn open(&self, name: &str, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
-        let gate = self.gate.lock().unwrap().take_if(|_| std::thread::current().name() == Some("state-files"));
-        if let Some((begun, go_on)) = gate {
-            begun.send(()).unwrap();
-            go_on.recv().unwrap();
-        }
-        self.disk.open(name, mode)
-    }
-
-    fn list(&self) -> io::Result<Vec<String>> {
-        self.disk.list()
-    }
-
-    fn remove(&self, name: &str) -> io::Result<()> {
-        if name.ends_with(".sst") {
-            let bytes = self.disk.open(name, OpenMode::Existing)?.len()?;
-            let _ = self.removals.send(Removal { bytes, free: self.space()?.map(|space| space.free) });
-        }
-        self.disk.remove(name)
-    }
-
-    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        self.disk.rename(from, to)
-    }
-
-    fn sync_dir(&self) -> io::Result<()> {
-        self.disk.sync_dir()
-    }
-}
-
-impl Volume for Observed {
-    fn space(&self) -> io::Result<Option<Space>> {
-        self.disk.space()
-    }
-
-    fn place(&self) -> String {
-        self.disk.place()
-    }
-}
-
 /// With 40 MB in one file, under the keys `[0..160, 0..4]`.
 fn filled(disk: &MemoryDisk, gate: Option<(Sender<()>, Receiver<()>)>) -> (LsmKv, Receiver<Removal>) {
     let config = LsmConfig { has_thread: gate.is_some(), ..LsmConfig::default() };
     let (removals, removed) = channel();
-    let kv = LsmKv::open(Arc::new(Observed { disk: disk.clone(), removals, gate: gate.into() }), config).unwrap();
+    let kv = LsmKv::open(
+        Arc::new(Observed { thread: "state-files", disk: disk.clone(), removals, gate: gate.into() }),
+        config,
+    )
+    .unwrap();
     let value = Random::new(1).bytes(ROW_BYTES);
     flush(&kv, |batch| (0..160).for_each(|owner| (0..4).for_each(|row| batch.put(vec![owner, row], value.clone()))));
     (kv, removed)
@@ -116,4 +66,54 @@ fn new_files_are_merged_while_a_long_merge_goes_on() {
     assert_eq!(rows(&kv), 240 - 8);
     drop(kv);
     assert_eq!(rows(&LsmKv::open(Arc::new(disk), LsmConfig::default()).unwrap()), 240 - 8);
+}
+
+#[test]
+fn there_is_no_room_while_writes_have_outrun_a_flush() {
+    let ((begins, begun), (go_on, waits)) = (channel(), channel());
+    let disk = Observed {
+        thread: "state-files",
+        disk: MemoryDisk::new(),
+        removals: channel().0,
+        gate: Some((begins, waits)).into(),
+    };
+    let kv = LsmKv::open(Arc::new(disk), LsmConfig { memtable_bytes: ROW_BYTES, ..LsmConfig::default() }).unwrap();
+    let put = |key| {
+        let mut batch = Batch::default();
+        batch.put(vec![key], vec![0; ROW_BYTES]);
+        kv.write(batch).unwrap();
+    };
+    put(0);
+    begun.recv().unwrap();
+    let before = kv.make_room().unwrap();
+    put(1);
+    let after = kv.make_room().unwrap();
+    go_on.send(()).unwrap();
+    assert_eq!((before, after), (true, false));
+    while !kv.make_room().unwrap() {
+        std::thread::yield_now();
+    }
+    assert_eq!(rows(&kv), 2);
+}
+
+#[test]
+fn who_asks_for_room_makes_it_while_the_engine_merges() {
+    let ((begins, begun), (go_on, waits)) = (channel(), channel());
+    let disk = Observed {
+        thread: "state-files",
+        disk: MemoryDisk::new(),
+        removals: channel().0,
+        gate: Some((begins, waits)).into(),
+    };
+    let disk = Arc::new(disk);
+    let kv = LsmKv::open(disk.clone(), LsmConfig { memtable_bytes: ROW_BYTES, ..LsmConfig::default() }).unwrap();
+    (0..8).for_each(|key| flush(&kv, |batch| batch.put(vec![key], "small")));
+    begun.recv().unwrap();
+    let files = || disk.list().unwrap().iter().filter(|name| name.ends_with(".sst")).count();
+    let mut batch = Batch::default();
+    batch.put("large", vec![0; 2 * ROW_BYTES]);
+    kv.write(batch).unwrap();
+    let (before, has_room, after) = (files(), kv.make_room().unwrap(), files());
+    go_on.send(()).unwrap();
+    assert_eq!((before, has_room, after), (8, true, 9));
 }

@@ -10,6 +10,7 @@ mod kv_model;
 mod lsm_faults;
 mod lsm_merges;
 mod lsm_prefixes;
+mod observed;
 mod pair;
 mod random;
 mod sigkill;

@@ -55,6 +55,10 @@ impl Kv for IndexedKv {
         Ok(())
     }
 
+    fn make_room(&self) -> Result<bool, KvError> {
+        self.kv.make_room()
+    }
+
     fn snapshot(&self) -> Result<Arc<dyn KvSnapshot>, KvError> {
         self.kv.snapshot()
     }
