@@ -2,10 +2,11 @@
 //! where threads are allowed, and recycled ones.
 //!
 //! That thread keeps pace with the log. Zeroing a file in one go slows every commit for half a second, though a quiet
-//! node needs the file only minutes later, or never.
+//! node needs the file only minutes later, or never. When the log outruns it, the writer goes on in a *stopgap*: a small file
+//! that is not zeroed, and so slower to sync.
 
 use std::mem;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 
@@ -19,6 +20,8 @@ const PREFIX: &str = "spare-";
 const STEP_BYTES: u64 = 256 << 10;
 /// Zeros for each byte of the log: the next file is ready when half of the head is used.
 const PACE: u64 = 2;
+/// So many stopgaps are as long as a segment.
+const STOPGAPS_PER_SEGMENT: u64 = 4;
 
 #[derive(Default)]
 pub(super) struct Spares {
@@ -27,6 +30,7 @@ pub(super) struct Spares {
     numbers: AtomicU64,
     head: Mutex<Head>,
     head_moved: Condvar,
+    has_preparer: AtomicBool,
 }
 
 /// What the preparer knows of the segment that is being written.
@@ -40,7 +44,7 @@ struct Head {
 }
 
 impl Spares {
-    pub(super) fn take(&self) -> Option<String> {
+    fn take(&self) -> Option<String> {
         lock(&self.ready).pop()
     }
 
@@ -98,6 +102,30 @@ impl Spares {
 }
 
 impl Shared {
+    /// The name and the length of a file for the next segment, which needs so many bytes.
+    pub(super) fn take_spare(&self, needed: u64) -> Result<(String, u64), WalError> {
+        let usual = self.config.segment_bytes;
+        if let Some(name) = (needed <= usual).then(|| self.spares.take()).flatten() {
+            Ok((name, usual))
+        } else if self.spares.has_preparer.load(Ordering::Relaxed) {
+            let len = needed.max(usual / STOPGAPS_PER_SEGMENT);
+            Ok((self.create_stopgap(len)?, len))
+        } else {
+            let len = needed.max(usual);
+            Ok((self.create_spare(len)?, len))
+        }
+    }
+
+    /// All but its last byte is a hole, which reads as zeros.
+    fn create_stopgap(&self, len: u64) -> Result<String, WalError> {
+        let name = self.spares.next_name();
+        let file = self.disk.open(&name, OpenMode::CreateNew).map_err(|error| io_error("create", &name, &error))?;
+        // If that fails the log stops, and the next start removes the file.
+        let made = file.write_at(len - 1, &[0]).and_then(|()| if self.config.sync { file.sync_data() } else { Ok(()) });
+        made.map_err(|error| io_error("preallocate", &name, &error))?;
+        Ok(name)
+    }
+
     /// Creates a zeroed file of that length at once, which is not among the ready ones.
     pub(super) fn create_spare(&self, len: u64) -> Result<String, WalError> {
         let name = self.spares.next_name();
@@ -157,6 +185,7 @@ impl Shared {
 
 /// Zeroing a segment takes as long as thousands of commits, so the writer does not do it.
 pub(super) fn spawn_preparer(shared: &Arc<Shared>) -> std::io::Result<JoinHandle<()>> {
+    shared.spares.has_preparer.store(true, Ordering::Relaxed);
     let shared = shared.clone();
     thread::Builder::new().name("wal-preparer".to_owned()).spawn(move || shared.prepare_spares())
 }

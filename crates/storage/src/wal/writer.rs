@@ -302,13 +302,7 @@ impl Writer {
 
     /// Goes on in a new segment, one with room for a record of `len` bytes.
     fn roll(&mut self, len: u64) -> Result<(), WalError> {
-        let needed = DATA_START + len;
-        let len = needed.max(self.config.segment_bytes);
-        let is_usual = len == self.config.segment_bytes;
-        let spare = match is_usual.then(|| self.shared.spares.take()).flatten() {
-            Some(spare) => spare,
-            None => self.shared.create_spare(len)?,
-        };
+        let (spare, len) = self.shared.take_spare(DATA_START + len)?;
         let is_packed = self.head.is_packed() || self.shared.packs.load(Ordering::Relaxed);
         let header = SegmentHeader {
             version: if is_packed { VERSION } else { PLAIN_VERSION },

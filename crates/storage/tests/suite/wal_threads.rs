@@ -1,14 +1,16 @@
 //! The writer as a thread, on a real directory, under many submitters.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc::sync_channel;
+use std::sync::mpsc::{channel, sync_channel};
 use std::sync::{Arc, Barrier};
 use std::time::Duration;
 
 use bytes::Bytes;
-use storage::{RealDisk, Wal, WalConfig};
+use storage::{MemoryDisk, RealDisk, Wal, WalConfig};
 use tokio::time::Instant;
 
+use crate::observed::Observed;
+use crate::random::Random;
 use crate::wal_basics::{check_entries, entries};
 
 fn config() -> WalConfig {
@@ -113,4 +115,30 @@ fn the_next_segment_is_zeroed_as_the_log_grows() {
     wal.shutdown();
     writer.join().unwrap();
     assert_eq!(spare_bytes(), 0, "what is unfinished is removed");
+}
+
+#[test]
+fn a_log_that_has_outrun_the_zeros_goes_on_without_and_loses_nothing() {
+    const ENTRY_BYTES: usize = 20 << 10;
+    let (disk, (begins, begun), (go_on, waits)) = (MemoryDisk::new(), channel(), channel());
+    let gate = Some((begins, waits)).into();
+    let observed = Observed { disk: disk.clone(), removals: channel().0, thread: "wal-preparer", gate };
+    let wal = Wal::open(Arc::new(observed), config()).unwrap();
+    let writer = wal.spawn_writer_thread().unwrap();
+    begun.recv().unwrap();
+    let (sender, receiver) = sync_channel(1);
+    let (zeroed, mut random) = (wal.stats().zeroed_bytes, Random::new(1));
+    for index in 1..=40 {
+        let sender = sender.clone();
+        wal.group(1).append(entries(index..index + 1, ENTRY_BYTES), Box::new(move |done| sender.send(done).unwrap()));
+        receiver.recv().unwrap().unwrap();
+        let cut = disk.copy();
+        cut.power_cut(&mut || random.next());
+        check_entries(&Wal::open(Arc::new(cut), config()).unwrap().group(1), 1..index + 1, ENTRY_BYTES);
+    }
+    // One segment of 12 entries, and stopgaps of three.
+    assert_eq!((wal.position().segment, wal.stats().zeroed_bytes), (11, zeroed));
+    go_on.send(()).unwrap();
+    wal.shutdown();
+    writer.join().unwrap();
 }
