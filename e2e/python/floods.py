@@ -2,7 +2,7 @@
 
     python3 e2e/python/floods.py BINARY [PAIRS [BEFORE [ROW]...]]
 
-Told are 500 a second, for as long as the flood lasts. It takes turns with the same flood in the build BEFORE, or else with a new node that has none.
+Told are 500 a second, for as long as the flood lasts. It takes turns with the same flood in the build BEFORE, on copies of a store that this has made; or else with a new node that has none.
 
 timers      sleeping workflows are overdue, as after an outage (`faketime`)
 schedules   each has missed a start
@@ -16,7 +16,6 @@ import os
 import shutil
 import signal
 import subprocess
-import sys
 import tempfile
 import time
 import urllib.request
@@ -30,7 +29,7 @@ from aging import DAY_SECONDS, NAME, Full, clock_put_forward, left_open
 from copies import new_copy
 from loads import SECONDS, bench, bench_command, on_new_node
 from servers import free_port
-from turns import FIGURES, chosen, take_turns, tell
+from turns import FIGURES, command_line, take_turns, tell
 
 WORKFLOWS = 200_000
 SCHEDULES = 30_000
@@ -139,13 +138,13 @@ def run(flood: Flood, binary: str, server: str, store: str) -> dict:
 
 
 def main() -> None:
-    if len(sys.argv) < 2:
-        sys.exit(__doc__)
-    binary, pairs, before = sys.argv[1], int(sys.argv[2]) if len(sys.argv) > 2 else 5, sys.argv[3:4]
-    for row in chosen(list(ROWS), sys.argv[4:]):
+    binary, pairs, before, rows = command_line(__doc__, list(ROWS))
+    for row in rows:
         with tempfile.TemporaryDirectory(prefix="perpetuo-flood-") as folder:
             flood = ROWS[row]
-            sides = [partial(run, flood, binary, server, fill(flood, binary, server, f"{folder}/{number}")) for number, server in enumerate([binary, *before])]
+            # One for both: how many files a store happens to have counts for more than most changes do.
+            store = fill(flood, binary, before or binary, f"{folder}/data")
+            sides = [partial(run, flood, binary, server, store) for server in (binary, before) if server]
             if before:
                 tell(take_turns(pairs, *sides), row, "before", LATENCIES | {"the flood, seconds": lambda report: report["flood"]})
             else:

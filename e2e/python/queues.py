@@ -10,7 +10,6 @@ import json
 import os
 import shutil
 import subprocess
-import sys
 import tempfile
 import time
 from functools import partial
@@ -20,7 +19,7 @@ from copies import new_copy
 from loads import bench, bench_command
 from processes import cpu_seconds, peak_bytes
 from servers import DevServer
-from turns import chosen, take_turns, tell
+from turns import command_line, take_turns, tell
 
 # Tasks, and their queues.
 ROWS = {"hundred": (200_000, 100), "thousand": (300_000, 1_000), "own": (100_000, 100_000)}
@@ -56,14 +55,12 @@ def run(binary: str, server: str, store: str) -> dict:
 
 
 def main() -> None:
-    if len(sys.argv) < 2:
-        sys.exit(__doc__)
-    binary, pairs, before = sys.argv[1], int(sys.argv[2]) if len(sys.argv) > 2 else 5, sys.argv[3:4]
-    for row in chosen(list(ROWS), sys.argv[4:]):
+    binary, pairs, before, rows = command_line(__doc__, list(ROWS))
+    for row in rows:
         with tempfile.TemporaryDirectory(prefix="perpetuo-queues-") as folder:
             tasks, queues = ROWS[row]
             store = fill(binary, f"{folder}/many", tasks, queues)
-            other = (before[0], store) if before else (binary, fill(binary, f"{folder}/one", tasks, 1))
+            other = (before, store) if before else (binary, fill(binary, f"{folder}/one", tasks, 1))
             runs = take_turns(pairs, partial(run, binary, binary, store), partial(run, binary, *other))
             tell(runs, f"{tasks:,} tasks in {queues:,} queues", "before" if before else "in one", FIGURES)
 

@@ -30,6 +30,14 @@ def chosen(names: list[str], wishes: list[str]) -> list[str]:
     return [name for name in names if name in found or not wishes]
 
 
+def command_line(usage: str, rows: list[str]) -> tuple[str, int, str | None, list[str]]:
+    """BINARY [PAIRS [BEFORE [ROW]...]]"""
+    binary, pairs, before = [*sys.argv[1:], None, None, None][:3]
+    if not binary or pairs and not pairs.isdigit():
+        sys.exit(usage)
+    return binary, int(pairs or 5), before, chosen(rows, sys.argv[4:])
+
+
 def take_turns(pairs: int, one: Callable[[], Result], other: Callable[[], Result]) -> list[tuple[Result, Result]]:
     """What both gave, in pairs."""
     results = []
