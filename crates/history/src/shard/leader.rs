@@ -332,6 +332,8 @@ impl Leader {
         let mut breather = FuturesUnordered::new();
         let mut flood = Flood::default();
         loop {
+            // Only here: a turn that has had no room for chores must be followed by one that has.
+            self.note_applied();
             self.end_pause(&flood);
             // Or a flood of due timers takes each place in the pipeline as it comes free, and no request gets one.
             let gives_way = pulled.is_empty() && !inputs.is_empty();
@@ -340,8 +342,7 @@ impl Leader {
                 Ok(false) => {}
                 Err(stop) => return stop,
             }
-            let is_leading = |role: &Role| matches!(role, Role::Leader { term, ready: true } if *term == self.term);
-            if !is_leading(&role.borrow()) {
+            if !matches!(*role.borrow(), Role::Leader { term, ready: true } if term == self.term) {
                 return Stop::Role;
             }
             let may_pull = self.has_room();
@@ -393,7 +394,7 @@ impl Leader {
                     pulled.reverse();
                 }
                 // After the requests: the search gives way to them, and this stays ready until it has begun.
-                () = self.context.group.applied(awaited.unwrap_or(0)), if awaited.is_some() => self.note_applied(),
+                () = self.context.group.applied(awaited.unwrap_or(0)), if awaited.is_some() => {}
                 () = rest_until(wake, alarm.as_mut()), if breather.is_empty() => {}
             }
         }
@@ -425,7 +426,6 @@ impl Leader {
     /// Everything that can be done now: requests, the last of `pulled` first, and a piece of the chores, which nobody
     /// has asked for. Says whether there is another piece.
     fn turn(&mut self, pulled: &mut Vec<Input>, flood: &mut Flood, with_chores: bool) -> Result<bool, Stop> {
-        self.note_applied();
         self.verify().or_else(|fault| match fault {
             Fault::Stop(stop) => Err(stop),
             Fault::Caller(_) => Ok(()),
