@@ -25,8 +25,7 @@ pub(crate) struct Account {
 }
 
 /// Counts a large request until it is dropped.
-#[derive(Default)]
-pub(crate) struct Counted(Option<(Arc<Account>, usize)>);
+pub(crate) struct Charge(Option<(Arc<Account>, usize)>);
 
 impl Budget {
     pub(crate) fn new(bytes_max: usize) -> Arc<Self> {
@@ -40,7 +39,7 @@ impl Budget {
 
 impl Account {
     /// Its own size is not held against a request: none is too large for an idle node.
-    pub(crate) fn admit(self: &Arc<Self>, bytes: usize) -> Result<Counted, Error> {
+    pub(crate) fn admit(self: &Arc<Self>, bytes: usize) -> Result<Charge, Error> {
         let held = || self.budget.bytes.load(Ordering::Relaxed) + self.bytes.load(Ordering::Relaxed);
         if bytes < LARGE_BYTES_MIN || held() < self.budget.bytes_max {
             return Ok(self.count(bytes));
@@ -56,8 +55,8 @@ impl Account {
     }
 
     /// For what cannot be refused any more.
-    pub(crate) fn count(self: &Arc<Self>, bytes: usize) -> Counted {
-        Counted((bytes >= LARGE_BYTES_MIN).then(|| {
+    pub(crate) fn count(self: &Arc<Self>, bytes: usize) -> Charge {
+        Charge((bytes >= LARGE_BYTES_MIN).then(|| {
             self.bytes.fetch_add(bytes, Ordering::Relaxed);
             self.budget.bytes.fetch_add(bytes, Ordering::Relaxed);
             (Arc::clone(self), bytes)
@@ -65,13 +64,13 @@ impl Account {
     }
 }
 
-impl Counted {
+impl Charge {
     pub(crate) fn is_large(&self) -> bool {
         self.0.is_some()
     }
 }
 
-impl Drop for Counted {
+impl Drop for Charge {
     fn drop(&mut self) {
         if let Some((account, bytes)) = &self.0 {
             account.bytes.fetch_sub(*bytes, Ordering::Relaxed);

@@ -19,7 +19,7 @@ use tonic::Status;
 
 use crate::call::{BoxFuture, boxed};
 use crate::grpc::{self, Encoding, Framed};
-use crate::in_flight::{Account, Counted};
+use crate::in_flight::{Account, Charge};
 use crate::server::Tasks;
 use crate::service::{self, Route, Service};
 
@@ -54,7 +54,7 @@ struct Arrived {
     timeout: Option<Duration>,
     encoding: Encoding,
     request: Framed,
-    counted: Counted,
+    charge: Charge,
 }
 
 /// All that is to be done for a request.
@@ -102,10 +102,10 @@ async fn read(shared: &Shared, route: Route, (headers, body): (HeaderMap, Reques
     let config = shared.service.config();
     let mut request = pin!(async {
         let announced = grpc::announced(body, config.limits.request_bytes_max).await?;
-        let counted = shared.account.admit(announced.len()).map_err(|error| route.refuse(&error))?;
-        Ok::<_, Status>((announced.read(counted.is_large()).await?, counted))
+        let charge = shared.account.admit(announced.len()).map_err(|error| route.refuse(&error))?;
+        Ok::<_, Status>((announced.read(charge.is_large()).await?, charge))
     });
-    let (request, counted) = match request.as_mut().now_or_never() {
+    let (request, charge) = match request.as_mut().now_or_never() {
         Some(request) => request?,
         // One that trickles in must not hold its stream for ever. The others need no timer.
         None => {
@@ -113,23 +113,23 @@ async fn read(shared: &Shared, route: Route, (headers, body): (HeaderMap, Reques
             request.unwrap_or_else(|_| Err(Error::DeadlineExceeded.into()))?
         }
     };
-    Ok(Arrived { route, headers, timeout, encoding, request, counted })
+    Ok(Arrived { route, headers, timeout, encoding, request, charge })
 }
 
 async fn answer(shared: Arc<Shared>, arrived: Arrived, mut caller: Caller) {
     let Shared { service, tasks, account } = &*shared;
-    let Arrived { route, headers, timeout, encoding, request, counted } = arrived;
+    let Arrived { route, headers, timeout, encoding, request, charge } = arrived;
     let came = request.len();
     let message = match request.message(encoding, service.config().limits.request_bytes_max) {
         Ok(message) => message,
         Err(status) => return caller.fail(status),
     };
-    let _counted = match counted {
-        counted if message.len() <= came => counted,
+    let _charge = match charge {
+        charge if message.len() <= came => charge,
         // It was compressed. One that was admitted so is not refused now.
-        counted if counted.is_large() => account.count(message.len()),
+        charge if charge.is_large() => account.count(message.len()),
         _ => match account.admit(message.len()) {
-            Ok(counted) => counted,
+            Ok(charge) => charge,
             Err(error) => return caller.fail(route.refuse(&error)),
         },
     };

@@ -330,7 +330,7 @@ pub(crate) const KEYS: &[Key] = &[
         name: "limits.connections",
         kind: Kind::Integer { min: 1, max: COUNT },
         default: "10000",
-        doc: "Connections of clients at once. More are closed at once. They get no more than three quarters or so of the open files that the process may have (`ulimit -Hn`).",
+        doc: "Connections of clients at once. More are closed at once. They never get all of the open files that the process may have (`ulimit -Hn`): 784 of 1,024.",
     },
     Key {
         name: "limits.connections-per-address",
