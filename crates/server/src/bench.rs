@@ -104,7 +104,7 @@ struct Args {
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pollers: Option<u32>,
     /// Connections to each address.
-    #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=1_000))]
+    #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     connections: u32,
     /// Compress requests and take compressed answers, as recent SDKs do unless told otherwise.
     #[arg(long)]

@@ -41,6 +41,10 @@ pub(crate) enum Part {
     Backlog,
     /// Tasks that wait in very many queues.
     Queues,
+    /// Thousands of connections or large messages at once.
+    Crowds,
+    /// Inputs of a megabyte, as fast as they are taken.
+    Payloads,
     /// Ten million open workflows.
     Open,
 }
@@ -88,6 +92,8 @@ pub(crate) fn bench(parts: &[Part], pairs: u32, binary: Option<PathBuf>) -> Resu
             Part::Outage => ("outage.py", None),
             Part::Backlog => ("aging.py", Some("backlog".into())),
             Part::Queues => ("queues.py", None),
+            Part::Crowds => ("crowds.py", None),
+            Part::Payloads => ("payloads.py", None),
             Part::Open => ("aging.py", Some("open".into())),
         };
         let mut python = Command::new("python3");
