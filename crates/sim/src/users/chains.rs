@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use temporalio_protos::temporal::api::common::v1::RetryPolicy;
+use temporalio_protos::temporal::api::common::v1::{RetryPolicy, WorkflowExecution};
 use temporalio_protos::temporal::api::history::v1::HistoryEvent;
 use temporalio_protos::temporal::api::history::v1::history_event::Attributes as A;
 use temporalio_protos::temporal::api::workflowservice::v1 as wf;
@@ -18,7 +18,7 @@ impl User {
     /// Signals come in while it goes on as new.
     pub(super) async fn chains(mut self, script: Rc<Script>) {
         tokio::time::sleep(script.chain.pause).await;
-        let Some(first) = self.start(CHAINED, CHAINED, 0).await else { return };
+        let Some(first) = self.start_chain(Self::start_of(CHAINED, CHAINED, 0)).await else { return };
         for number in 0..script.chain.links {
             tokio::time::sleep(script.chain.pause / 2).await;
             self.signal(CHAINED, &format!("on-the-way-{number}")).await;
@@ -36,7 +36,7 @@ impl User {
         };
         let request =
             wf::StartWorkflowExecutionRequest { retry_policy: Some(policy), ..Self::start_of(FAILING, FAILING, 0) };
-        let Some(first) = self.start_with(request).await else { return };
+        let Some(first) = self.start_chain(request).await else { return };
         self.conclude_chain(FAILING, first).await;
     }
 
@@ -46,10 +46,23 @@ impl User {
             cron_schedule: "@every 2s".to_owned(),
             ..Self::start_of(CRON, QUICK, 0)
         };
-        let Some(first) = self.start_with(request).await else { return };
+        let Some(first) = self.start_chain(request).await else { return };
         tokio::time::sleep(script.pauses[0]).await;
         self.terminate(CRON).await;
         self.conclude_chain(CRON, first).await;
+    }
+
+    /// The id of its first run. A start whose answer was lost is refused once a later run is the current one, and
+    /// still has begun the chain.
+    async fn start_chain(&mut self, request: wf::StartWorkflowExecutionRequest) -> Option<String> {
+        let execution = Some(WorkflowExecution { workflow_id: request.workflow_id.clone(), run_id: String::new() });
+        let describe = wf::DescribeWorkflowExecutionRequest { namespace: request.namespace.clone(), execution };
+        if let Some(first) = self.start_with(request).await {
+            return Some(first);
+        }
+        let described: wf::DescribeWorkflowExecutionResponse =
+            self.client.insist("DescribeWorkflowExecution", describe).await.ok()?;
+        Some(described.workflow_execution_info?.first_run_id)
     }
 
     /// Writes down each run, from the first one to the one that has no successor.
