@@ -70,14 +70,8 @@ fn new_files_are_merged_while_a_long_merge_goes_on() {
 
 #[test]
 fn there_is_no_room_while_writes_have_outrun_a_flush() {
-    let ((begins, begun), (go_on, waits)) = (channel(), channel());
-    let disk = Observed {
-        thread: "state-files",
-        disk: MemoryDisk::new(),
-        removals: channel().0,
-        gate: Some((begins, waits)).into(),
-    };
-    let kv = LsmKv::open(Arc::new(disk), LsmConfig { memtable_bytes: ROW_BYTES, ..LsmConfig::default() }).unwrap();
+    let (disk, begun, go_on) = Observed::holding_up("state-files", MemoryDisk::new());
+    let kv = LsmKv::open(disk, LsmConfig { memtable_bytes: ROW_BYTES, ..LsmConfig::default() }).unwrap();
     let put = |key| {
         let mut batch = Batch::default();
         batch.put(vec![key], vec![0; ROW_BYTES]);
@@ -98,14 +92,7 @@ fn there_is_no_room_while_writes_have_outrun_a_flush() {
 
 #[test]
 fn who_asks_for_room_makes_it_while_the_engine_merges() {
-    let ((begins, begun), (go_on, waits)) = (channel(), channel());
-    let disk = Observed {
-        thread: "state-files",
-        disk: MemoryDisk::new(),
-        removals: channel().0,
-        gate: Some((begins, waits)).into(),
-    };
-    let disk = Arc::new(disk);
+    let (disk, begun, go_on) = Observed::holding_up("state-files", MemoryDisk::new());
     let kv = LsmKv::open(disk.clone(), LsmConfig { memtable_bytes: ROW_BYTES, ..LsmConfig::default() }).unwrap();
     (0..8).for_each(|key| flush(&kv, |batch| batch.put(vec![key], "small")));
     begun.recv().unwrap();

@@ -1,7 +1,7 @@
 //! A disk that tells what is removed, and can hold up one thread.
 
 use std::io;
-use std::sync::mpsc::{Receiver, Sender};
+use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex};
 
 use storage::{Disk, DiskFile, MemoryDisk, OpenMode, Space, Volume};
@@ -18,6 +18,14 @@ pub(crate) struct Observed {
     pub(crate) thread: &'static str,
     /// That thread says that it begins its first file, and waits.
     pub(crate) gate: Mutex<Option<(Sender<()>, Receiver<()>)>>,
+}
+
+impl Observed {
+    /// Also where the thread says that it begins, and where it is told to go on.
+    pub(crate) fn holding_up(thread: &'static str, disk: MemoryDisk) -> (Arc<Self>, Receiver<()>, Sender<()>) {
+        let ((begins, begun), (go_on, waits)) = (channel(), channel());
+        (Arc::new(Self { disk, removals: channel().0, thread, gate: Some((begins, waits)).into() }), begun, go_on)
+    }
 }
 
 impl Disk for Observed {

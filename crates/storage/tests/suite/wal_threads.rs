@@ -1,7 +1,7 @@
 //! The writer as a thread, on a real directory, under many submitters.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc::{channel, sync_channel};
+use std::sync::mpsc::sync_channel;
 use std::sync::{Arc, Barrier};
 use std::time::Duration;
 
@@ -120,10 +120,9 @@ fn the_next_segment_is_zeroed_as_the_log_grows() {
 #[test]
 fn a_log_that_has_outrun_the_zeros_goes_on_without_and_loses_nothing() {
     const ENTRY_BYTES: usize = 20 << 10;
-    let (disk, (begins, begun), (go_on, waits)) = (MemoryDisk::new(), channel(), channel());
-    let gate = Some((begins, waits)).into();
-    let observed = Observed { disk: disk.clone(), removals: channel().0, thread: "wal-preparer", gate };
-    let wal = Wal::open(Arc::new(observed), config()).unwrap();
+    let disk = MemoryDisk::new();
+    let (observed, begun, go_on) = Observed::holding_up("wal-preparer", disk.clone());
+    let wal = Wal::open(observed, config()).unwrap();
     let writer = wal.spawn_writer_thread().unwrap();
     begun.recv().unwrap();
     let (sender, receiver) = sync_channel(1);
