@@ -239,7 +239,9 @@ pub fn document() -> String {
          in `crates/frontend/testdata/acting_fields.txt`. Fields that act are set by scenarios that both\n\
          servers must answer alike (`cargo xtask differential`); `unset_fields.txt` there names the few that are shown\n\
          to act elsewhere. Where answers differ on purpose, `intended.txt` says why. *Partial* is what passes over a field.\n\n\
-         `grpc.health.v1.Health` and server reflection (`v1`, `v1alpha`) are served too.\n",
+         `grpc.health.v1.Health` and server reflection (`v1`, `v1alpha`) are served too.\n\n\
+         Unlike on the official server, any call of 32 KiB or more gets `RESOURCE_EXHAUSTED` while such calls have used up\n\
+         `limits.in-flight-size`. SDKs repeat it.\n",
         METHODS.len(),
         count(State::Complete),
         count(State::Partial),

@@ -116,22 +116,32 @@ async fn read(shared: &Shared, route: Route, (headers, body): (HeaderMap, Reques
     Ok(Arrived { route, headers, timeout, encoding, request, charge })
 }
 
-async fn answer(shared: Arc<Shared>, arrived: Arrived, mut caller: Caller) {
-    let Shared { service, tasks, account } = &*shared;
-    let Arrived { route, headers, timeout, encoding, request, charge } = arrived;
+/// The message of a request, and its charge as large as that is.
+fn unpack(
+    shared: &Shared,
+    route: Route,
+    (request, charge): (Framed, Charge),
+    encoding: Encoding,
+) -> Result<(Bytes, Charge), Status> {
     let came = request.len();
-    let message = match request.message(encoding, service.config().limits.request_bytes_max) {
-        Ok(message) => message,
-        Err(status) => return caller.fail(status),
+    let message = request.message(encoding, shared.service.config().limits.request_bytes_max)?;
+    let charge = if message.len() <= came {
+        charge
+    } else if charge.is_large() {
+        // One that was admitted compressed is not refused now.
+        shared.account.count(message.len())
+    } else {
+        shared.account.admit(message.len()).map_err(|error| route.refuse(&error))?
     };
-    let _charge = match charge {
-        charge if message.len() <= came => charge,
-        // It was compressed. One that was admitted so is not refused now.
-        charge if charge.is_large() => account.count(message.len()),
-        _ => match account.admit(message.len()) {
-            Ok(charge) => charge,
-            Err(error) => return caller.fail(route.refuse(&error)),
-        },
+    Ok((message, charge))
+}
+
+async fn answer(shared: Arc<Shared>, arrived: Arrived, mut caller: Caller) {
+    let Shared { service, tasks, .. } = &*shared;
+    let Arrived { route, headers, timeout, encoding, request, charge } = arrived;
+    let (message, _charge) = match unpack(&shared, route, (request, charge), encoding) {
+        Ok(unpacked) => unpacked,
+        Err(status) => return caller.fail(status),
     };
     let call = pin!(service.call_at(route, &headers, message, timeout));
     drop(headers);
