@@ -44,6 +44,8 @@ table! {
         SERVICE_PENDING_REQUESTS: Gauge = "service_pending_requests" [service_name, operation];
         /// Connections of clients that are open now.
         SERVICE_GRPC_CONN_ACTIVE: Gauge = "service_grpc_conn_active" [service_name];
+        /// Connections that were closed before they were let in: beyond a limit, silent, of another protocol, or without a good certificate. The log says which.
+        CONNECTIONS_REFUSED: Counter = "perpetuo_connections_refused" [port];
     }
     "Workflows" => {
         /// Runs that completed.

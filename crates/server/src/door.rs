@@ -26,7 +26,7 @@ use tokio::time::timeout;
 
 use crate::tls;
 use guest::Guest;
-pub(crate) use ledger::Room;
+pub(crate) use ledger::Capacity;
 use ledger::{Ledger, Ticket};
 use refusal::{Refusal, Refusals};
 
@@ -54,7 +54,7 @@ pub(crate) struct DoorConfig {
     pub(crate) port: &'static str,
     pub(crate) protocol: Protocol,
     pub(crate) tls: Option<tls::Port>,
-    pub(crate) room: Room,
+    pub(crate) capacity: Capacity,
 }
 
 pub(crate) struct Door {
@@ -71,7 +71,7 @@ impl Door {
     pub(crate) fn new(listener: Box<dyn Listener>, config: DoorConfig) -> Self {
         Self {
             listener,
-            ledger: Ledger::new(config.room.clone()),
+            ledger: Ledger::new(config.capacity.clone()),
             refusals: Arc::new(Refusals::new(config.port)),
             config: Arc::new(config),
             knocking: JoinSet::new(),

@@ -7,7 +7,7 @@ use base::{Io, Listener, Net, TcpNet};
 use tokio::task::JoinSet;
 
 use crate::config::Config;
-use crate::door::{Door, DoorConfig, Protocol, Room};
+use crate::door::{Capacity, Door, DoorConfig, Protocol};
 use crate::handles::Shares;
 use crate::tls::{self, Files, Port, Role};
 
@@ -20,8 +20,8 @@ const FEW: usize = 256;
 pub(crate) struct Doors {
     refresh_interval: Duration,
     /// Of each port for clients, and of each other one.
-    many: Room,
-    few: Room,
+    many: Capacity,
+    few: Capacity,
     reloads: JoinSet<()>,
     certificates: Vec<(&'static str, Port)>,
 }
@@ -32,8 +32,8 @@ impl Doors {
         let connections_max = config.options.frontend.connections_max;
         Self {
             refresh_interval: config.tls.refresh_interval,
-            many: Room { connections_max, per_address_max: config.connections_per_address_max, handles: clients },
-            few: Room { connections_max: FEW, per_address_max: FEW, handles: others },
+            many: Capacity { connections_max, per_address_max: config.connections_per_address_max, handles: clients },
+            few: Capacity { connections_max: FEW, per_address_max: FEW, handles: others },
             reloads: JoinSet::new(),
             certificates: Vec::new(),
         }
@@ -70,7 +70,7 @@ impl Doors {
         (port, protocol): (&'static str, Protocol),
         address: &str,
         files: Option<Files>,
-        room: Room,
+        capacity: Capacity,
     ) -> anyhow::Result<Box<dyn Listener>> {
         let role = if protocol == Protocol::Http1 { Role::Http1 } else { Role::Http2 };
         let tls = self.tls(port, role, files)?;
@@ -78,12 +78,12 @@ impl Doors {
             .listen(address)
             .await
             .with_context(|| format!("cannot listen on {address} (is another server running there?)"))?;
-        Ok(Box::new(Door::new(listener, DoorConfig { port, protocol, tls, room })))
+        Ok(Box::new(Door::new(listener, DoorConfig { port, protocol, tls, capacity })))
     }
 
     /// The network on which the node meets others.
     pub(crate) fn net(&mut self, files: Option<Files>) -> anyhow::Result<PeerNet> {
-        Ok(PeerNet { tls: self.tls("peer", Role::Peer, files)?, room: self.few.clone() })
+        Ok(PeerNet { tls: self.tls("peer", Role::Peer, files)?, capacity: self.few.clone() })
     }
 
     fn tls(&mut self, port: &'static str, role: Role, files: Option<Files>) -> Result<Option<Port>, tls::LoadError> {
@@ -99,14 +99,18 @@ impl Doors {
 /// TCP, and TLS over it when there are certificates.
 pub(crate) struct PeerNet {
     tls: Option<Port>,
-    room: Room,
+    capacity: Capacity,
 }
 
 impl Net for PeerNet {
     fn listen(&self, address: &str) -> BoxFuture<std::io::Result<Box<dyn Listener>>> {
         let listening = TcpNet.listen(address);
-        let config =
-            DoorConfig { port: "peer", protocol: Protocol::Peer, tls: self.tls.clone(), room: self.room.clone() };
+        let config = DoorConfig {
+            port: "peer",
+            protocol: Protocol::Peer,
+            tls: self.tls.clone(),
+            capacity: self.capacity.clone(),
+        };
         Box::pin(async move { Ok(Box::new(Door::new(listening.await?, config)) as Box<dyn Listener>) })
     }
 

@@ -7,8 +7,9 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// More than any node needs.
 const WANTED: u64 = 1 << 20;
-/// For files, and for connections that the node makes itself: an eighth of all, within these bounds.
-const OWN_MIN: usize = 128;
+/// For files, and for connections that the node makes itself: an eighth of all, within these bounds. A log that is kept
+/// for a node that is away may have 128 files by itself.
+const OWN_MIN: usize = 256;
 const OWN_MAX: usize = 2048;
 
 /// Takes what the process may have. Most begin with 1,024, for the sake of programs that use `select`.

@@ -11,14 +11,14 @@ use crate::handles::{Handle, Handles};
 
 /// How many may be connected to a port, whether they still knock or were let in.
 #[derive(Clone)]
-pub(crate) struct Room {
+pub(crate) struct Capacity {
     pub(crate) connections_max: usize,
     pub(crate) per_address_max: usize,
     pub(crate) handles: Handles,
 }
 
 pub(super) struct Ledger {
-    room: Room,
+    capacity: Capacity,
     state: Mutex<State>,
 }
 
@@ -44,8 +44,8 @@ struct Knock {
 }
 
 impl Ledger {
-    pub(super) fn new(room: Room) -> Arc<Self> {
-        Arc::new(Self { room, state: Mutex::default() })
+    pub(super) fn new(capacity: Capacity) -> Arc<Self> {
+        Arc::new(Self { capacity, state: Mutex::default() })
     }
 
     /// Counts a connection; it is uncounted with its ticket. Without room it takes the place of the one that was
@@ -54,11 +54,11 @@ impl Ledger {
         let mut state = self.lock();
         let oldest = state.knocking.keys().next();
         let gives_way = match state.addresses.get(&address) {
-            Some(known) if known.open >= self.room.per_address_max => {
+            Some(known) if known.open >= self.capacity.per_address_max => {
                 Some(*known.knocking.first().ok_or("too many connections from this address")?)
             }
-            _ if state.open >= self.room.connections_max => Some(*oldest.ok_or("too many connections")?),
-            _ if self.room.handles.are_short() => {
+            _ if state.open >= self.capacity.connections_max => Some(*oldest.ok_or("too many connections")?),
+            _ if self.capacity.handles.are_short() => {
                 Some(*oldest.ok_or("too many connections for the limit of open files (`ulimit -Hn`)")?)
             }
             _ => None,
@@ -71,7 +71,7 @@ impl Ledger {
         let known = state.addresses.entry(address).or_default();
         known.open += 1;
         known.knocking.insert(id);
-        Ok((Ticket { ledger: Arc::clone(self), address, id, _handle: self.room.handles.take() }, gives_way))
+        Ok((Ticket { ledger: Arc::clone(self), address, id, _handle: self.capacity.handles.take() }, gives_way))
     }
 
     /// Notes the task of somebody who knocks.
@@ -135,7 +135,7 @@ mod tests {
     use crate::handles::Shares;
 
     fn ledger(connections_max: usize, per_address_max: usize, handles: &Handles) -> Arc<Ledger> {
-        Ledger::new(Room { connections_max, per_address_max, handles: handles.clone() })
+        Ledger::new(Capacity { connections_max, per_address_max, handles: handles.clone() })
     }
 
     /// Also the id of its task, and of the one that gives way to it.
@@ -186,7 +186,7 @@ mod tests {
         let fill = |ledger| std::iter::from_fn(|| guest(ledger, 1).ok()).collect::<Vec<_>>();
         let mut crowd = fill(&grpc);
         assert!(guest(&http, 1).err().unwrap().contains("open files"));
-        assert_eq!([crowd.len(), fill(&peer).len()], [784, 112]);
+        assert_eq!([crowd.len(), fill(&peer).len()], [672, 96]);
         crowd.pop();
         assert_eq!(fill(&http).len(), 1);
     }

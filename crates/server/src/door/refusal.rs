@@ -116,6 +116,7 @@ impl Refusals {
             tracing::debug!(port, %address, reason, "refused a connection");
             return;
         }
+        metrics::CONNECTIONS_REFUSED.add([port], 1);
         let untold = {
             let mut state = self.state.lock().expect("no panic while held");
             if state.since.elapsed() > PERIOD {

@@ -1,11 +1,15 @@
 //! Strangers at each port: what the log says of them, what they are told, and that those
 //! who belong are let in meanwhile.
 
+use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
+use std::sync::Mutex;
 
-use base::{Net as _, TcpNet, host_of};
+use base::host_of;
+use futures_util::FutureExt as _;
 use rcgen::{BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair};
 use tokio::io::{DuplexStream, duplex};
+use tokio::task::unconstrained;
 
 use super::*;
 use crate::handles::Shares;
@@ -70,11 +74,12 @@ impl Certificates {
     }
 }
 
-const ROOM: usize = 300;
+const CAPACITY: usize = 300;
 
 fn config(protocol: Protocol, tls: Option<Port>) -> DoorConfig {
-    let room = Room { connections_max: ROOM, per_address_max: ROOM, handles: Shares::of(10_000).clients };
-    DoorConfig { port: "test", protocol, tls, room }
+    let capacity =
+        Capacity { connections_max: CAPACITY, per_address_max: CAPACITY, handles: Shares::of(10_000).clients };
+    DoorConfig { port: "test", protocol, tls, capacity }
 }
 
 /// The three kinds of ports, who may sign their guests, and the first words of a guest.
@@ -218,7 +223,7 @@ async fn who_says_nothing_is_closed() {
         let (mut theirs, ours) = pair();
         let address = SocketAddr::from(([10, 0, 0, 1], 1));
         let config = Arc::new(config(Protocol::Http2, tls));
-        let (ticket, _) = Ledger::new(config.room.clone()).enter(address.ip()).unwrap();
+        let (ticket, _) = Ledger::new(config.capacity.clone()).enter(address.ip()).unwrap();
         let door = introduce(ours, address, ticket, config, Arc::new(Refusals::new("test")));
         let (accepted, end) = tokio::join!(door, theirs.read_u8());
         assert!(accepted.is_none());
@@ -226,45 +231,53 @@ async fn who_says_nothing_is_closed() {
     }
 }
 
-/// A door on a real port, and so many that have connected to it without a word.
-async fn silent_crowd(count: usize) -> (Door, Vec<Box<dyn Io>>) {
-    let listener = TcpNet.listen("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap().to_string();
-    let mut door = Door::new(listener, config(Protocol::Http2, None));
-    let connecting = async {
-        let mut crowd = Vec::new();
-        for _ in 0..count {
-            crowd.push(TcpNet.connect(&address).await.unwrap());
-        }
-        crowd
-    };
-    tokio::select! {
-        crowd = connecting => (door, crowd),
-        _ = door.accept() => panic!("let in without a word"),
+/// Connections that are there already. Unlike sockets they never keep a test waiting, so that its clock stands still.
+#[derive(Clone)]
+struct Backlog(Arc<Mutex<VecDeque<Box<dyn Io>>>>);
+
+impl Listener for Backlog {
+    fn local_addr(&self) -> io::Result<SocketAddr> {
+        Ok(SocketAddr::from(([10, 0, 0, 1], 1)))
+    }
+
+    fn accept(&mut self) -> BoxFuture<'_, io::Result<Accepted>> {
+        Box::pin(async {
+            let Some(io) = self.0.lock().unwrap().pop_front() else { return std::future::pending().await };
+            Ok(Accepted { io, address: self.local_addr()?, certified: None })
+        })
     }
 }
 
-async fn lets_in(door: &mut Door, guest: &mut Box<dyn Io>) -> Accepted {
+/// A door, and so many that have connected to it without a word.
+fn silent_crowd(count: usize) -> (Door, Backlog, Vec<DuplexStream>) {
+    let (crowd, ours) = (0..count).map(|_| pair()).unzip();
+    let backlog = Backlog(Arc::new(Mutex::new(ours)));
+    (Door::new(Box::new(backlog.clone()), config(Protocol::Http2, None)), backlog, crowd)
+}
+
+async fn lets_in(door: &mut Door, guest: &mut DuplexStream) -> Accepted {
     guest.write_all(refusal::PREFACE).await.unwrap();
     let mut accepted = timeout(10 * INTRODUCTION_MAX, door.accept()).await.expect("it was closed").unwrap();
     assert_eq!(accepted.io.read_u8().await.unwrap(), b'P');
     accepted
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn many_silent_connections_give_way_to_one_that_speaks() {
     const BEYOND: usize = 50;
-    let (mut door, mut crowd) = silent_crowd(ROOM + BEYOND).await;
+    let (mut door, backlog, mut crowd) = silent_crowd(CAPACITY + BEYOND);
+    assert!(unconstrained(door.accept()).now_or_never().is_none());
+    assert_eq!(backlog.0.lock().unwrap().len(), BEYOND - 1, "nobody is accepted while one gives way");
     let _last = lets_in(&mut door, crowd.last_mut().unwrap()).await;
-    for io in &mut crowd[..BEYOND] {
-        assert_eq!(io.read_u8().await.unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
-    }
+    let is_closed = |io: &mut DuplexStream| unconstrained(io.read_u8()).now_or_never().is_some();
+    let closed: Vec<_> = crowd.iter_mut().map(is_closed).collect();
+    assert_eq!(closed, [vec![true; BEYOND], vec![false; CAPACITY]].concat());
     lets_in(&mut door, &mut crowd[BEYOND]).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn all_of_a_crowd_get_in_who_have_room_however_many_knock_at_once() {
-    let (mut door, mut crowd) = silent_crowd(ROOM).await;
+    let (mut door, _, mut crowd) = silent_crowd(CAPACITY);
     let mut inside = Vec::new();
     for guest in crowd.iter_mut().rev() {
         inside.push(lets_in(&mut door, guest).await);

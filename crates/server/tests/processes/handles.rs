@@ -17,7 +17,7 @@ struct Server {
     process: Process,
     grpc: u16,
     http: u16,
-    _data: tempfile::TempDir,
+    data: tempfile::TempDir,
 }
 
 impl Server {
@@ -27,7 +27,7 @@ impl Server {
         let args = ["server", "start-dev", "--port", &ports[0], "--http-port", &ports[1], "--db-filename", path(&file)];
         let mut process = Process::spawn_with_handles(handles, &args);
         process.wait_for("Stop with Ctrl-C");
-        Self { process, grpc, http, _data: data }
+        Self { process, grpc, http, data }
     }
 
     /// Those of [`CROWD`] who get in, one after the other.
@@ -41,14 +41,22 @@ impl Server {
         (0..CROWD).map_while(enter).collect()
     }
 
+    /// A connection may be closed without an answer meanwhile, but it gets no bad one.
     fn until_it_answers(&self) {
         for _ in 0..TRIES {
-            if answers(self.http).is_ok() {
-                return;
+            match answer(self.http) {
+                Ok(answer) if !answer.is_empty() => return assert!(answer.starts_with("HTTP/1.1 200"), "{answer}"),
+                _ => std::thread::sleep(BETWEEN_TRIES),
             }
-            std::thread::sleep(BETWEEN_TRIES);
         }
-        panic!("it does not come back: {:?}", answers(self.http));
+        panic!("it does not come back: {:?}", answer(self.http));
+    }
+
+    /// Of the log.
+    fn last_segment(&self) -> Option<String> {
+        let files = std::fs::read_dir(self.data.path().join("data/wal")).expect("it is there");
+        let names = files.map(|file| file.expect("an entry").file_name().to_string_lossy().into_owned());
+        names.filter(|name| name.contains(".wal")).max()
     }
 }
 
@@ -70,14 +78,17 @@ fn connections_leave_handles_for_files() {
         server.grpc
     );
     server.until_it_answers();
+    let before = server.last_segment();
     let done = run(&load.split(' ').collect::<Vec<_>>());
     assert!(done.status.success(), "{}", text(&done.stderr));
+    assert!(server.last_segment() > before, "it is still in {before:?}");
 }
 
 #[cfg(target_os = "linux")]
 #[test]
 fn a_server_without_handles_accepts_again() {
     let mut server = Server::start([1024, 1024]);
+    server.until_it_answers();
     server.process.limit_handles(FEW.into());
     let connect = |_| TcpStream::connect(("127.0.0.1", server.http)).expect("it listens");
     let crowd: Vec<_> = (0..FEW).map(connect).collect();
@@ -86,12 +97,12 @@ fn a_server_without_handles_accepts_again() {
     server.until_it_answers();
 }
 
-/// Whether a new connection is served.
-fn answers(port: u16) -> std::io::Result<()> {
+/// What a new connection gets.
+fn answer(port: u16) -> std::io::Result<String> {
     let mut stream = TcpStream::connect(("127.0.0.1", port))?;
     stream.set_read_timeout(Some(Duration::from_secs(2)))?;
     stream.write_all(b"GET /api/v1/system-info HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n")?;
     let mut answer = String::new();
     stream.read_to_string(&mut answer)?;
-    if answer.starts_with("HTTP/1.1 200") { Ok(()) } else { Err(std::io::Error::other(answer)) }
+    Ok(answer)
 }

@@ -344,6 +344,8 @@ async fn every_metric_moves() {
     ]);
     let line = server.banner.lines().find(|line| line.starts_with("Temporal Metrics:")).expect("it is told");
     let address = line.split("http://").nth(1).and_then(|url| url.strip_suffix("/metrics")).expect("a URL").to_owned();
+    let mut stranger = TcpStream::connect(&server.address).expect("the port is open");
+    stranger.write_all(b"hello").expect("it listens");
     let client = Client(server);
     client.polls(&address).await;
     client.ends().await;

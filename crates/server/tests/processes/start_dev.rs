@@ -28,7 +28,7 @@ use crate::process::{self, Process, free_port};
 
 pub(crate) struct Server {
     child: Child,
-    address: String,
+    pub(crate) address: String,
     /// What it printed before it was ready.
     pub(crate) banner: String,
 }
