@@ -70,8 +70,11 @@ pub(super) fn open(disk: &dyn Disk, known: Option<Content>) -> Result<Log, WalEr
     let names = disk.list().map_err(|error| io_error("list", ".", &error))?;
     let mut sequences: Vec<u64> = names.iter().filter_map(|name| segment_sequence(name)).collect();
     sequences.sort_unstable();
+    // They were being removed, and a power cut may have spared any of them.
+    let disowned = sequences.partition_point(|sequence| known.is_some_and(|known| *sequence < known.first));
+    let (disowned, sequences) = sequences.split_at(disowned);
     if let Some(known) = known {
-        check_ends(&sequences, known)?;
+        check_ends(sequences, known)?;
     }
     let mut spares: Vec<String> = names.into_iter().filter(|name| spare_number(name).is_some()).collect();
     let mut found: Vec<Found> = Vec::new();
@@ -107,6 +110,7 @@ pub(super) fn open(disk: &dyn Disk, known: Option<Content>) -> Result<Log, WalEr
     }
     let segments: VecDeque<_> = found.into_iter().map(|found| found.segment).collect();
     let groups = replay.finish(segments.back())?;
+    disowned.iter().try_for_each(|sequence| remove(disk, &segment_name(*sequence)))?;
     Ok(Log { groups, segments, end, epoch: replay.epoch, spares })
 }
 

@@ -341,6 +341,10 @@ impl Writer {
             self.manifest.set_first(kept.sequence)?;
             let retired: Vec<_> = self.closed.drain(..needless).collect();
             retired.iter().try_for_each(|oldest| self.retire(oldest))?;
+            // Once for all, since commits wait meanwhile. The manifest disowns whichever a power cut brings back.
+            if self.config.sync {
+                self.disk.sync_dir().map_err(|error| io_error("directory sync", &retired[0].name, &error))?;
+            }
             self.cleaning = self.cleaning && self.is_cleaning_due();
         }
         self.shared.counters.set_segments(self.closed.len() + 1);
@@ -358,9 +362,6 @@ impl Writer {
         } else {
             let removed = self.disk.remove(&segment.name);
             removed.map_err(|error| io_error("remove", &segment.name, &error))?;
-        }
-        if self.config.sync {
-            self.disk.sync_dir().map_err(|error| io_error("directory sync", &segment.name, &error))?;
         }
         Ok(())
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use storage::{Disk, MemoryDisk, MetaKey, Wal, WalConfig, WalError};
+use storage::{Disk, MemoryDisk, MetaKey, OpenMode, Wal, WalConfig, WalError};
 
 use crate::wal_basics::{Bench, check_entries, entries, with_writer};
 
@@ -40,6 +40,30 @@ fn purged_segments_are_recycled() {
     let bench = Bench::open(disk, &config());
     check_entries(&bench.wal.group(1), 495..500, 500);
     assert!(bench.wal.stats().segments <= 3);
+}
+
+#[test]
+fn many_segments_go_with_one_sync_and_any_of_them_may_come_back() {
+    const LAST: u64 = 499;
+    let disk = with_writer(Bench::new(&config()), async |bench| {
+        (1..=LAST).for_each(|index| bench.wal.group(1).append(entries(index..index + 1, 500), bench.done()));
+    });
+    let before = disk.copy();
+    let disk = with_writer(Bench::open(disk, &config()), async |bench| {
+        let syncs = bench.disk.syncs();
+        bench.wal.group(1).purge(LAST - 1, Bytes::new(), bench.done());
+        settled(bench).await;
+        assert!(segments(&before) > segments(&bench.disk) + 10);
+        assert_eq!(bench.disk.syncs() - syncs, 3, "the purge, the manifest, the directory");
+    });
+    let (name, left) = ("0000000000000002.wal", segments(&disk));
+    let old = before.open(name, OpenMode::Existing).unwrap();
+    let mut bytes = vec![0; old.len().unwrap() as usize];
+    old.read_at(0, &mut bytes).unwrap();
+    disk.open(name, OpenMode::CreateNew).unwrap().write_at(0, &bytes).unwrap();
+    let bench = Bench::open(disk, &config());
+    check_entries(&bench.wal.group(1), LAST..LAST + 1, 500);
+    assert_eq!(segments(&bench.disk), left);
 }
 
 /// Entries go when there was a checkpoint, and then those of several segments; or one after the other, but what an idle
