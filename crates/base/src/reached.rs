@@ -67,6 +67,10 @@ moments! {
     TaskTimedOut,
     /// Committed entries waited for room in the store.
     StoreWithoutRoom,
+    /// A follower answered a heartbeat while later entries waited for its disk.
+    HeartbeatAheadOfDisk,
+    /// A large proposal waited for those of other groups.
+    ProposalHeld,
     /// A shard that was held got a demand for its tasks.
     TasksDemanded,
     /// A shard found out that matching might have forgotten it.

@@ -14,6 +14,7 @@ use openraft::rt::WatchReceiver;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use crate::allowance::Allowance;
 use crate::count::Counted;
 use crate::gather::Gatherer;
 use crate::machine::Store;
@@ -91,6 +92,7 @@ pub(crate) struct Shared {
     pub(crate) pipeline: Arc<Pipeline>,
     pub(crate) sleeper: Arc<Sleeper>,
     pub(crate) gatherer: Arc<Gatherer>,
+    pub(crate) allowance: Arc<Allowance>,
     pub(crate) role: watch::Receiver<Role>,
     pub(crate) office: Office,
     pub(crate) timing: Timing,
@@ -111,7 +113,7 @@ pub(crate) struct Timing {
 }
 
 impl Group {
-    /// Hands the entry to Raft before it returns, so that proposals made one after the
+    /// Takes the entry before it returns, so that proposals made one after the
     /// other are appended in that order; the future resolves at *commit* (not at apply).
     /// The entry is appended only while this node leads `proposal.fence.term`.
     ///
@@ -150,7 +152,10 @@ impl Group {
             }
         }
         let _awake = self.shared.sleeper.hold();
-        self.shared.pipeline.submit(&self.shared.raft, fence.seq, codec::encode_proposal(proposal))
+        let command = codec::encode_proposal(proposal);
+        let copies = || self.shared.store.applied.borrow().membership.nodes().count();
+        let claim = self.shared.allowance.claim(command.bytes.len(), copies);
+        self.shared.pipeline.submit(&self.shared.raft, fence.seq, command, claim)
     }
 
     /// The sequence number with which to go on in `term`, for a proposer that starts anew

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;
+use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
@@ -17,6 +18,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use crate::allowance::Allowance;
 use crate::candidacy::Candidacy;
 use crate::clock::Clock;
 use crate::copy::Pace;
@@ -29,6 +31,7 @@ use crate::network::Network;
 use crate::pipeline::Pipeline;
 use crate::purge::purge_logs;
 use crate::role::watch_role;
+use crate::room::RoomWaits;
 use crate::runtime::with_seed;
 use crate::sleep::{self, Sleeper};
 use crate::tenure::Office;
@@ -45,6 +48,8 @@ pub struct Config {
     pub election_timeout_max: Duration,
     /// The most bytes of entries in one append request.
     pub append_bytes_max: usize,
+    /// How much large proposals of this node may take of all logs together until they are committed. Large is a 256th of it.
+    pub allowance_bytes: u64,
     /// How much of all logs together is kept for followers that are away or slow; less on a disk that is short of
     /// room. It is read when the node starts, and each of its records takes some 50 bytes of memory.
     pub log_keep_bytes: u64,
@@ -70,6 +75,8 @@ impl Default for Config {
             election_timeout_min: Duration::from_millis(400),
             election_timeout_max: Duration::from_millis(700),
             append_bytes_max: 1 << 20,
+            // Three batches of the log, and a tenth of a second of a plain cloud disk.
+            allowance_bytes: 12 << 20,
             log_keep_bytes: 1 << 30,
             copy_bytes_per_second: 64 << 20,
             copy_chunk_bytes: 1 << 20,
@@ -92,6 +99,9 @@ const CORE_QUEUE: u64 = 4096;
 const MACHINE_QUEUE: u64 = 1024;
 /// The most entries in one append request.
 const APPEND_ENTRIES_MAX: u64 = 256;
+/// In election timeouts. A stream that breaks fails its requests at once, so that a late answer is mostly one of a busy
+/// disk, which is not helped by getting the entries again.
+const APPEND_PATIENCE: u32 = 4;
 /// Openraft's wait before it tries an unreachable follower again.
 const BACKOFF: &str = "200ms";
 
@@ -130,6 +140,8 @@ pub(crate) struct Inner {
     gatherer: Arc<Gatherer>,
     pace: Arc<Pace>,
     windows: Arc<Windows>,
+    allowance: Arc<Allowance>,
+    room_waits: Arc<RoomWaits>,
     entropy: Arc<dyn Entropy>,
     replicas: Mutex<BTreeMap<GroupId, Replica>>,
     /// Held while a group starts, so that none starts twice.
@@ -185,6 +197,8 @@ impl Host {
                 gatherer,
                 pace: Pace::new(config.copy_bytes_per_second),
                 windows: Arc::default(),
+                allowance: Allowance::new(config.allowance_bytes),
+                room_waits: Arc::default(),
                 config,
                 wal,
                 kv,
@@ -253,6 +267,13 @@ impl Host {
     /// How much the disk can spare at the moment, which bounds what is kept of the logs.
     pub fn report_room(&self, bytes: u64) {
         self.inner.room_bytes.store(bytes, Ordering::Relaxed);
+    }
+
+    /// What waits for the log, and what for room in the store. Each is numbered as it comes, and a range goes from the
+    /// oldest to the next: who looks now and then can tell for how long, and the writes need no clock.
+    #[must_use]
+    pub fn disk_waits(&self) -> [Range<u64>; 2] {
+        [self.inner.wal.unsettled(), self.inner.room_waits.numbers()]
     }
 
     /// While set, followers here take no entries and no snapshots, as if they could not be
@@ -343,21 +364,10 @@ impl Inner {
         if rank.is_some() && log.is_unbegun() && store.record().log_id.is_none() {
             log.begin(Membership::new(vec![start.voters.clone()], start.voters)?);
         }
-        let network = Network {
-            transport: self.transport.clone(),
-            gatherer: self.gatherer.clone(),
-            pace: self.pace.clone(),
-            windows: self.windows.clone(),
-            store: store.clone(),
-            entropy: self.entropy.clone(),
-            replica,
-            group: start.group,
-            append_timeout: self.config.election_timeout_max,
-            copy_chunk_bytes: self.config.copy_chunk_bytes,
-        };
+        let network = self.network(&store, replica);
         let config = Arc::new(self.raft_config(start.group)?);
         let ended = CancellationToken::new();
-        let machine = Machine::new(store.clone(), ended.clone().drop_guard());
+        let machine = Machine::new(store.clone(), Arc::clone(&self.room_waits), ended.clone().drop_guard());
         let clock = Arc::new(Clock::new());
         let raft = Raft::new(replica.to_raft(), config, network, log.clone(), machine);
         let raft = Box::pin(with_seed(self.entropy.next_u64(), Arc::clone(&clock).scope(raft))).await?;
@@ -370,6 +380,7 @@ impl Inner {
         let (role_tx, role) = watch::channel(Role::Follower { term: Term::default(), leader: None });
         self.spawn(watch_role(raft.clone(), store.clone(), pipeline.clone(), sleeper.clone(), role_tx));
         self.spawn(run_until_stopped(pipeline.clone().run(raft.clone()), role.clone()));
+        self.spawn(run_until_stopped(pipeline.clone().release(raft.clone(), sleeper.clone()), role.clone()));
         let dismissed = Arc::new(AtomicBool::new(false));
         let watched = (raft.metrics(), dismissed.clone());
         self.spawn(notice_stop(Arc::downgrade(self), start.group, watched, role.clone()));
@@ -393,12 +404,37 @@ impl Inner {
             hold_until,
             declining: self.declining.clone(),
         };
-        let gatherer = self.gatherer.clone();
-        let single_voter = is_single.into();
-        let office = Office::new();
-        let shared =
-            Shared { raft, store, pipeline, sleeper, gatherer, role, office, timing, hold_until, single_voter };
+        let (gatherer, allowance) = (self.gatherer.clone(), self.allowance.clone());
+        let (single_voter, office) = (is_single.into(), Office::new());
+        let shared = Shared {
+            raft,
+            store,
+            pipeline,
+            sleeper,
+            gatherer,
+            allowance,
+            role,
+            office,
+            timing,
+            hold_until,
+            single_voter,
+        };
         Ok(Replica { group: Group { shared: Arc::new(shared) }, receiver: Arc::new(receiver), log, dismissed, ended })
+    }
+
+    fn network(&self, store: &Arc<Store>, replica: ReplicaId) -> Network {
+        Network {
+            transport: self.transport.clone(),
+            gatherer: self.gatherer.clone(),
+            pace: self.pace.clone(),
+            windows: self.windows.clone(),
+            store: store.clone(),
+            entropy: self.entropy.clone(),
+            replica,
+            group: store.group,
+            append_timeout: self.config.election_timeout_max * APPEND_PATIENCE,
+            copy_chunk_bytes: self.config.copy_chunk_bytes,
+        }
     }
 
     /// Whether the log goes on where the state ends.

@@ -6,6 +6,7 @@
 //!
 //! **Invariant:** knows no sockets (the [`Transport`] seam) and nothing of workflows.
 
+mod allowance;
 mod candidacy;
 mod clock;
 mod codec;
@@ -31,6 +32,7 @@ mod quorum;
 mod recover;
 mod replica;
 mod role;
+mod room;
 mod runtime;
 mod sleep;
 mod snapshot;

@@ -271,8 +271,11 @@ impl RaftLogStorage<TypeConfig> for Log {
         Self::durable(|done| self.wal.truncate(from, done)).await
     }
 
+    /// Is not waited for: Raft would stand still behind all that the WAL has queued, with its heartbeats. A purge that is
+    /// lost is done again, and whatever follows it fails with it.
     async fn purge(&mut self, through: LogId) -> Result<(), io::Error> {
         self.copies.log_is_purged(through);
-        Self::durable(|done| self.wal.purge(through.index, encode_log_id(through), done)).await
+        self.wal.purge(through.index, encode_log_id(through), Box::new(drop));
+        Ok(())
     }
 }

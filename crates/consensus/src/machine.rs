@@ -27,6 +27,7 @@ use crate::host::ApplyObserver;
 use crate::install;
 use crate::keys;
 use crate::purge::Purges;
+use crate::room::RoomWaits;
 use crate::snapshot::{SnapshotBuilder, SnapshotData};
 use crate::types::{Command, Entry, LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
 
@@ -35,8 +36,6 @@ pub(crate) const FIRST_EPOCH: u64 = 1;
 
 /// Entries are applied in one write until it holds this many bytes.
 const WRITE_BYTES: usize = 1 << 20;
-/// A store that has no room is writing a file, which takes a hundred times as long.
-const ROOM_POLL: std::time::Duration = std::time::Duration::from_millis(10);
 
 /// How far the state has come. On disk it is the `Applied` message.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -154,6 +153,7 @@ impl Store {
 pub(crate) struct Machine {
     store: Arc<Store>,
     record: Record,
+    room_waits: Arc<RoomWaits>,
     /// Tells when nothing is written any more: openraft ends before its state machine does.
     _running: DropGuard,
 }
@@ -169,9 +169,9 @@ struct Pending {
 }
 
 impl Machine {
-    pub(crate) fn new(store: Arc<Store>, running: DropGuard) -> Self {
+    pub(crate) fn new(store: Arc<Store>, room_waits: Arc<RoomWaits>, running: DropGuard) -> Self {
         let record = store.record();
-        Self { store, record, _running: running }
+        Self { store, record, room_waits, _running: running }
     }
 
     fn step(&mut self, entry: Entry, pending: &mut Pending) -> Result<(), io::Error> {
@@ -224,10 +224,7 @@ impl Machine {
             return Ok(());
         }
         let started = Instant::now();
-        while !self.store.kv.make_room().map_err(io::Error::other)? {
-            Reached::StoreWithoutRoom.note();
-            tokio::time::sleep(ROOM_POLL).await;
-        }
+        self.room_waits.until_room(&*self.store.kv).await.map_err(io::Error::other)?;
         batch.put(keys::applied(self.store.group), self.record.to_bytes());
         if Planted::AppliedAheadOfData.is_on() {
             let mut ahead = Batch::default();

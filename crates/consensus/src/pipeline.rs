@@ -7,12 +7,13 @@
 //! submitted again in order, as long as the term lasts.
 //!
 //! ```text
-//! propose ─▶ in flight ─▶ committed in turn ──────▶ Ok
-//!               │ ▲  └─▶ committed out of turn ─┐ (a no-op on every replica)
-//!       refused ▼ │ again, in order             │
-//!              waiting ◀────────────────────────┘
-//! term over: waiting ─▶ NotLeader (not applied, never will be), in flight ─▶ Unknown
+//! propose ─▶ held ─▶ in flight ─▶ committed in turn ──────▶ Ok
+//!                       │ ▲  └─▶ committed out of turn ─┐ (a no-op on every replica)
+//!               refused ▼ │ again, in order             │
+//!                      waiting ◀────────────────────────┘
+//! term over: held, waiting ─▶ NotLeader (not applied, never will be), in flight ─▶ Unknown
 //! ```
+//! Only a large proposal is held, until its [`Claim`] is granted, and whatever follows it.
 
 use std::collections::BTreeMap;
 use std::future::IntoFuture;
@@ -26,6 +27,8 @@ use openraft::raft::ClientWriteResult;
 use openraft::rt::WatchReceiver;
 use tokio::sync::{Notify, oneshot};
 
+use crate::allowance::Claim;
+use crate::sleep::Sleeper;
 use crate::types::{Command, CommittedLeader, LogId, Outcome, Raft, Receipt, TypeConfig};
 use crate::{ProposeError, Proposed, replica};
 
@@ -40,6 +43,8 @@ pub(crate) type Reply = Result<Proposed, ProposeError>;
 
 pub(crate) struct Pipeline {
     state: Mutex<State>,
+    /// Something is held.
+    held: Notify,
     /// Something waits to be submitted again.
     refused: Notify,
     /// Every proposal has its answer.
@@ -56,6 +61,7 @@ struct State {
     committed: u64,
     /// The highest index that is known to be committed, of any term.
     committed_index: u64,
+    held: BTreeMap<u64, Waiting>,
     in_flight: BTreeMap<u64, Waiting>,
     waiting: BTreeMap<u64, Waiting>,
     /// In flight only by name, see [`Mishap::RefusedForAMoment`].
@@ -77,6 +83,13 @@ impl Drop for Hush {
 struct Waiting {
     command: Command,
     reply: oneshot::Sender<Reply>,
+    claim: Option<Claim>,
+}
+
+impl Waiting {
+    fn ungranted(&self) -> Option<&Claim> {
+        self.claim.as_ref().filter(|claim| !claim.is_granted())
+    }
 }
 
 impl State {
@@ -91,7 +104,8 @@ impl State {
 
     fn end(&mut self, leader: Option<NodeId>) {
         self.over = true;
-        for waiting in std::mem::take(&mut self.waiting).into_values() {
+        let held = std::mem::take(&mut self.held).into_values();
+        for waiting in std::mem::take(&mut self.waiting).into_values().chain(held) {
             drop(waiting.reply.send(Err(ProposeError::NotLeader(self.term, leader))));
         }
         for waiting in std::mem::take(&mut self.in_flight).into_values() {
@@ -112,44 +126,88 @@ impl Pipeline {
     }
 
     pub(crate) fn new() -> Arc<Self> {
-        Arc::new(Self { state: Mutex::default(), refused: Notify::new(), settled: Notify::new() })
+        let [held, refused, settled] = Default::default();
+        Arc::new(Self { state: Mutex::default(), held, refused, settled })
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().expect("no panic while held")
     }
 
-    /// Hands the proposal to Raft, or puts it behind those that wait.
+    /// Takes the proposal, which may have to wait.
     pub(crate) fn submit(
         self: &Arc<Self>,
         raft: &Raft,
         seq: u64,
         command: Command,
+        claim: Option<Claim>,
     ) -> Result<oneshot::Receiver<Reply>, ProposeError> {
         let term = Term(command.term);
         let mut state = self.lock();
         if term > state.term {
             state.begin(term);
         }
-        let has_room = state.in_flight.len() + state.waiting.len() < PROPOSALS_MAX;
+        let has_room = state.held.len() + state.in_flight.len() + state.waiting.len() < PROPOSALS_MAX;
         if term < state.term || state.over || seq != state.accepted + 1 || !has_room {
             return Err(ProposeError::NotLeader(term, None));
         }
         let (reply, result) = oneshot::channel();
-        let waiting = Waiting { command, reply };
-        if state.waiting.is_empty() && !state.is_hushed {
-            if Mishap::RefusedForAMoment.strikes() {
-                state.in_flight.insert(seq, waiting);
-                state.struck.push(seq);
-                self.refused.notify_one();
-            } else {
-                self.send(&mut state, raft, seq, waiting)?;
-            }
+        let waiting = Waiting { command, reply, claim };
+        if !state.held.is_empty() || waiting.ungranted().is_some() {
+            Reached::ProposalHeld.note();
+            state.held.insert(seq, waiting);
+            self.held.notify_one();
         } else {
-            state.waiting.insert(seq, waiting);
+            self.pass_on(&mut state, raft, seq, waiting)?;
         }
         state.accepted = seq;
         Ok(result)
+    }
+
+    /// Hands the proposal to Raft, or puts it behind those that wait.
+    fn pass_on(
+        self: &Arc<Self>,
+        state: &mut State,
+        raft: &Raft,
+        seq: u64,
+        waiting: Waiting,
+    ) -> Result<(), ProposeError> {
+        if !state.waiting.is_empty() || state.is_hushed {
+            state.waiting.insert(seq, waiting);
+        } else if Mishap::RefusedForAMoment.strikes() {
+            state.in_flight.insert(seq, waiting);
+            state.struck.push(seq);
+            self.refused.notify_one();
+        } else {
+            return self.send(state, raft, seq, waiting);
+        }
+        Ok(())
+    }
+
+    /// Passes on what is held, for ever.
+    pub(crate) async fn release(self: Arc<Self>, raft: Raft, sleeper: Arc<Sleeper>) {
+        loop {
+            self.held.notified().await;
+            let _awake = sleeper.hold();
+            while let Some(decided) = self.release_granted(&raft) {
+                decided.await;
+            }
+        }
+    }
+
+    /// Returns what the first of the others waits for.
+    fn release_granted(self: &Arc<Self>, raft: &Raft) -> Option<impl Future<Output = ()> + use<>> {
+        let mut state = self.lock();
+        loop {
+            let first = state.held.first_entry()?;
+            if let Some(claim) = first.get().ungranted() {
+                return Some(claim.decided());
+            }
+            let (seq, waiting) = first.remove_entry();
+            if self.pass_on(&mut state, raft, seq, waiting).is_err() {
+                tracing::debug!(seq, "Raft stopped while proposals were held");
+            }
+        }
     }
 
     /// Polls the write once: that is enough to place it in the queue of Raft's core. If
@@ -267,7 +325,7 @@ impl Pipeline {
                 if state.term > term || state.over {
                     return None;
                 }
-                if state.in_flight.is_empty() && state.waiting.is_empty() {
+                if state.held.is_empty() && state.in_flight.is_empty() && state.waiting.is_empty() {
                     return Some(state.accepted + 1);
                 }
             }
@@ -378,7 +436,7 @@ impl Pipeline {
         let mut replies = Vec::new();
         for seq in first..first + 3 {
             let (reply, result) = oneshot::channel();
-            let waiting = Waiting { command: command(seq), reply };
+            let waiting = Waiting { command: command(seq), reply, claim: None };
             if seq == first {
                 state.waiting.insert(seq, waiting);
                 self.refused.notify_one();

@@ -14,6 +14,7 @@ mod purge;
 mod recover;
 mod single;
 mod sleep;
+mod slow_disks;
 mod snapshot;
 mod suite;
 mod threads;

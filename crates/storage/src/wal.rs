@@ -365,6 +365,12 @@ impl Wal {
         self.shared.counters.read(self.shared.queue.bytes(), tail_bytes)
     }
 
+    /// Submissions are numbered as they come. These are not durable yet.
+    #[must_use]
+    pub fn unsettled(&self) -> std::ops::Range<u64> {
+        self.shared.queue.unsettled()
+    }
+
     fn take_writer(&self) -> Writer {
         lock(&self.writer).take().expect("the writer is started once")
     }

@@ -87,8 +87,13 @@ async fn a_group_that_is_stuck_at_a_far_follower_does_not_cost_the_others_their_
     let role = other.status().role;
     assert!(matches!(role, Role::Leader { .. }));
 
+    // Its Raft waits for the vote of the next term to be written.
+    cluster.group(leader).transfer_leader(NodeId(3)).await.unwrap();
+    let (_, term) = cluster.leader_among(&[3], term).await;
+    sleep(Duration::from_secs(1)).await;
     cluster.nodes[&2].disk.set_sync_latency(PATIENCE);
-    cluster.group(leader).propose(proposal(term, 1, put("key", "1"))).await.unwrap();
+    cluster.group(3).transfer_leader(NodeId(leader)).await.unwrap();
+    cluster.leader_among(&[leader], term).await;
     sleep(Duration::from_secs(20)).await;
     assert_eq!(other.status().role, role);
 }

@@ -2,6 +2,7 @@
 //! there is: under load batches grow by themselves.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, ThreadId};
 use std::time::Duration;
@@ -50,6 +51,8 @@ struct Inner {
     /// Of everything submitted and not yet settled.
     bytes: usize,
     sequence: u64,
+    /// The sequence number of the last that is settled.
+    settled: u64,
     state: State,
     sleeper: Sleeper,
     /// Help was offered since the writer asked last: for how long it may doze.
@@ -192,6 +195,7 @@ impl Queue {
         let mut inner = self.lock();
         let was_full = inner.bytes > QUEUE_BYTES_MAX;
         inner.bytes -= bytes;
+        inner.settled = submissions.last().map_or(inner.settled, |last| last.sequence);
         drop(inner);
         if was_full {
             self.space.notify_all();
@@ -253,6 +257,11 @@ impl Queue {
 
     pub(super) fn bytes(&self) -> usize {
         self.lock().bytes
+    }
+
+    pub(super) fn unsettled(&self) -> Range<u64> {
+        let inner = self.lock();
+        inner.settled + 1..inner.sequence + 1
     }
 
     fn wake_all(&self) {

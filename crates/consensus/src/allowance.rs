@@ -1,0 +1,134 @@
+//! Bounds the large proposals of a node that are not committed yet, of all groups together.
+//!
+//! The log is shared and keeps its order. What stands in its queue holds up all that comes later: small proposals, and
+//! votes, without which nobody is elected. So large proposals stand in a line of their own before they get there.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout};
+
+/// A proposal is large when no more than so many of its kind make the allowance.
+const LARGE_ONES_MAX: u64 = 256;
+/// Then a claim counts no longer, or a group that cannot commit would hold up the others.
+const LAPSES_AFTER: Duration = Duration::from_secs(1);
+
+/// Of a node.
+pub(crate) struct Allowance {
+    bytes_max: u64,
+    claims: Mutex<Claims>,
+}
+
+/// By number, which is by age.
+#[derive(Default)]
+struct Claims {
+    last: u64,
+    line: BTreeMap<u64, (u64, watch::Sender<bool>)>,
+    /// The bytes, and since when.
+    granted: BTreeMap<u64, (u64, Instant)>,
+    granted_bytes: u64,
+}
+
+/// Of one proposal, until it is dropped.
+pub(crate) struct Claim {
+    of: Arc<Allowance>,
+    number: u64,
+    is_granted: watch::Receiver<bool>,
+}
+
+impl Allowance {
+    pub(crate) fn new(bytes_max: u64) -> Arc<Self> {
+        Arc::new(Self { bytes_max, claims: Mutex::default() })
+    }
+
+    /// A small proposal needs none. A large one counts for each of its copies, since each log also gets what other
+    /// nodes propose.
+    pub(crate) fn claim(self: &Arc<Self>, bytes: usize, copies: impl FnOnce() -> usize) -> Option<Claim> {
+        if (bytes as u64) < self.bytes_max / LARGE_ONES_MAX {
+            return None;
+        }
+        let (bytes, (grant, is_granted)) = ((bytes * copies().max(1)) as u64, watch::channel(false));
+        let mut claims = self.lock();
+        claims.last += 1;
+        let number = claims.last;
+        claims.line.insert(number, (bytes, grant));
+        claims.grant(self.bytes_max);
+        Some(Claim { of: Arc::clone(self), number, is_granted })
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Claims> {
+        self.claims.lock().expect("no panic while held")
+    }
+}
+
+impl Claims {
+    /// Its own size is not held against a claim.
+    fn grant(&mut self, bytes_max: u64) {
+        let now = Instant::now();
+        while let Some((&oldest, &(_, since))) = self.granted.first_key_value()
+            && now >= since + LAPSES_AFTER
+        {
+            self.remove(oldest);
+        }
+        while self.granted_bytes < bytes_max.max(1)
+            && let Some((number, (bytes, grant))) = self.line.pop_first()
+        {
+            self.granted_bytes += bytes;
+            self.granted.insert(number, (bytes, now));
+            grant.send_replace(true);
+        }
+    }
+
+    fn remove(&mut self, number: u64) {
+        self.line.remove(&number);
+        self.granted_bytes -= self.granted.remove(&number).map_or(0, |(bytes, _)| bytes);
+    }
+}
+
+impl Claim {
+    pub(crate) fn is_granted(&self) -> bool {
+        *self.is_granted.borrow()
+    }
+
+    /// Resolves when it is granted, or dropped.
+    pub(crate) fn decided(&self) -> impl Future<Output = ()> + use<> {
+        let (allowance, mut is_granted) = (Arc::clone(&self.of), self.is_granted.clone());
+        async move {
+            while timeout(LAPSES_AFTER / 4, is_granted.wait_for(|is_granted| *is_granted)).await.is_err() {
+                allowance.lock().grant(allowance.bytes_max);
+            }
+        }
+    }
+}
+
+impl Drop for Claim {
+    fn drop(&mut self) {
+        let mut claims = self.of.lock();
+        claims.remove(self.number);
+        claims.grant(self.of.bytes_max);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn claims_are_granted_in_turn_and_lapse() {
+        let (allowance, began) = (Allowance::new(1024), Instant::now());
+        assert!(allowance.claim(3, || 3).is_none());
+        let [first, huge, given_up, next, last] =
+            [4, 5000, 400, 340, 400].map(|bytes| allowance.claim(bytes, || 3).unwrap());
+        assert_eq!([&first, &huge, &given_up].map(Claim::is_granted), [true, true, false]);
+        let decided = given_up.decided();
+        drop((given_up, huge));
+        decided.await;
+        assert_eq!([&next, &last].map(Claim::is_granted), [true, false]);
+        last.decided().await;
+        assert_eq!((last.is_granted(), began.elapsed()), (true, LAPSES_AFTER));
+        drop((first, next));
+        assert!(!allowance.claim(4, || 1).unwrap().is_granted(), "nothing is given back twice");
+    }
+}
