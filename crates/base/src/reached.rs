@@ -67,6 +67,8 @@ moments! {
     TaskTimedOut,
     /// Committed entries waited for room in the store.
     StoreWithoutRoom,
+    /// A node whose disk was stalled left its work to the others.
+    StoodAside,
     /// A follower answered a heartbeat while later entries waited for its disk.
     HeartbeatAheadOfDisk,
     /// A large proposal waited for those of other groups.

@@ -307,11 +307,11 @@ impl Gossip {
         self.peers.get(&node).is_none_or(|peer| !peer.is_cut && !peer.said.as_ref().is_some_and(misses_this))
     }
 
-    /// Live nodes that have more room than the critical rest, ordered by id.
-    pub(crate) fn with_room(&self) -> Vec<NodeId> {
-        let has_room = |said: &Rumour| !said.draining && level(said) < SpaceLevel::Critical;
+    /// The others that can be counted on, ordered by id: they live, stay, and have a disk that takes writes.
+    pub(crate) fn sound(&self) -> Vec<NodeId> {
+        let is_sound = |said: &Rumour| !said.draining && !said.stalled && level(said) < SpaceLevel::Critical;
         let live = self.peers.iter().filter(|&(&node, peer)| peer.is_live() && self.reaches(node));
-        live.filter(|(_, peer)| peer.said.as_ref().is_some_and(has_room)).map(|(&node, _)| node).collect()
+        live.filter(|(_, peer)| peer.said.as_ref().is_some_and(is_sound)).map(|(&node, _)| node).collect()
     }
 
     /// The shortage of all nodes together.

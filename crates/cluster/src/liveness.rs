@@ -107,9 +107,13 @@ impl Liveness {
         self.shortage.borrow().clone()
     }
 
-    /// Live nodes that have more room than the critical rest, ordered by id.
-    pub(crate) fn with_room(&self) -> Vec<NodeId> {
-        self.lock().with_room()
+    pub(crate) fn report_stall(&self, is_stalled: bool) {
+        self.change(|gossip| gossip.say(Instant::now(), |own| own.stalled = is_stalled));
+    }
+
+    /// See [`Gossip::sound`].
+    pub(crate) fn sound(&self) -> Vec<NodeId> {
+        self.lock().sound()
     }
 
     /// Whether this node is about to leave.

@@ -12,6 +12,7 @@ use consensus::{ApplyObserver, Group, Host, HostError, ReplicaId, Role};
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, stream};
 use storage::{Kv, SpaceLevel, StoreId, Wal};
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
@@ -29,6 +30,7 @@ use crate::peer::{NEWEST_VERSION, OLDEST_VERSION, Peers, World};
 use crate::placement::{self, ShardMap};
 use crate::reconcile::Reconciler;
 use crate::replicas::Replicas;
+use crate::stall::{Stall, StallWatch};
 use crate::starts::Starts;
 use crate::steward::Steward;
 use crate::{
@@ -81,6 +83,8 @@ pub struct Config {
     /// How often this node looks whether another one should lead what it leads; `None`: never,
     /// leaders stay where they were elected.
     pub balance_interval: Option<Duration>,
+    /// When something has waited so long for its disk, this node stands aside if the others can do without it. `None`: never.
+    pub stall_timeout: Option<Duration>,
     /// The same on every node.
     pub replication: Replication,
 }
@@ -125,6 +129,7 @@ struct Inner {
     router: Router,
     services: Arc<Services>,
     peers: Option<Arc<Peers>>,
+    stall: watch::Sender<Stall>,
     tracker: TaskTracker,
     stop: CancellationToken,
     /// A node that is dropped instead of shut down stops its tasks, too.
@@ -200,6 +205,7 @@ impl Node {
             replicas,
             services,
             peers,
+            stall: watch::Sender::default(),
             tracker,
             stop,
             _stop_guard: stop_guard,
@@ -231,6 +237,11 @@ impl Node {
         if let Some(interval) = config.balance_interval {
             let (registry, replicas, services) = (registry.clone(), replicas.clone(), services.clone());
             spawn(Box::pin(Balance { this, services, registry, replicas }.run(interval)));
+        }
+        if let Some(timeout) = config.stall_timeout {
+            let (host, stall) = (self.inner.host.clone(), self.inner.stall.clone());
+            let (replicas, liveness, peers) = (replicas.clone(), services.liveness.clone(), Arc::clone(peers));
+            spawn(Box::pin(StallWatch { this, host, replicas, liveness, peers, stall }.run(timeout)));
         }
         let living = (replicas.clone(), tracker.clone(), stop.clone());
         spawn(Box::pin(look_after_each_other(Arc::clone(peers), (services.clone(), entropy), this, living)));
@@ -347,7 +358,7 @@ impl Node {
         let dispensable =
             is_critical(room::level(&said)) && !is_critical(room::level(&services.liveness.cluster_shortage()));
         host.decline_appends(dispensable);
-        let targets = services.liveness.with_room();
+        let targets = services.liveness.sound();
         if dispensable && !targets.is_empty() {
             let node = self.clone();
             let moves = async move {
@@ -362,6 +373,12 @@ impl Node {
     #[must_use]
     pub fn disk_shortage(&self) -> Option<Arc<DiskShortage>> {
         self.inner.services.liveness.own_shortage()
+    }
+
+    /// See [`Config::stall_timeout`]. The sender lives as long as the node.
+    #[must_use]
+    pub fn stall(&self) -> watch::Receiver<Stall> {
+        self.inner.stall.subscribe()
     }
 
     /// Ready, with the reason, once the node cannot go on: one of its groups has stopped.

@@ -18,7 +18,7 @@ mod wire;
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, RwLock};
 use std::time::Duration;
 
@@ -77,6 +77,8 @@ pub(crate) struct Peers {
     stop: CancellationToken,
     /// How many beats this node has sent.
     beats: AtomicU64,
+    /// See [`crate::stall`].
+    is_aside: AtomicBool,
 }
 
 /// The way to one node.
@@ -123,6 +125,7 @@ impl Peers {
             tracker,
             stop,
             beats: AtomicU64::new(0),
+            is_aside: AtomicBool::new(false),
         })
     }
 
@@ -251,6 +254,18 @@ impl Peers {
         }
     }
 
+    /// Meanwhile there is no stream to any node.
+    pub(crate) fn stand_aside(&self, is_aside: bool) {
+        self.is_aside.store(is_aside, Ordering::SeqCst);
+        if is_aside {
+            self.close_all();
+        }
+    }
+
+    pub(crate) fn is_aside(&self) -> bool {
+        self.is_aside.load(Ordering::SeqCst)
+    }
+
     pub(crate) fn close_all(&self) {
         for (_, link) in self.all_links() {
             if let Some(connection) = link.current() {
@@ -283,6 +298,9 @@ impl Peers {
                     continue;
                 }
             };
+            if self.is_aside() {
+                continue;
+            }
             let Ok(room) = Arc::clone(&handshakes).try_acquire_owned() else { continue };
             let peers = Arc::clone(self);
             self.tracker.spawn(async move {
@@ -403,6 +421,9 @@ impl Peers {
     }
 
     async fn connect(&self, node: NodeId, link: &Link) -> Result<Established, HelloError> {
+        if self.is_aside() {
+            return Err(io::Error::other("this node stands aside").into());
+        }
         let io = timeout(CONNECT_TIMEOUT, self.net.connect(&link.address))
             .await
             .map_err(|_| HelloError::from(io::Error::from(io::ErrorKind::TimedOut)))??;
@@ -476,8 +497,8 @@ impl Peers {
         if let Some(older) = older {
             older.close();
         }
-        if link.stop.is_cancelled() {
-            // Removed in this very moment.
+        if link.stop.is_cancelled() || self.is_aside() {
+            // Since the hello.
             connection.close();
         }
         // A hello is not enough: a node that can only send would seem alive at each attempt.

@@ -178,6 +178,8 @@ table! {
         DISK_TOTAL_BYTES: Gauge = "perpetuo_disk_total_bytes" [directory];
         /// 0: everything is served. 1: nothing new begins. 2: only reads, ends and deletions.
         DISK_SHORTAGE: Gauge = "perpetuo_disk_shortage" [];
+        /// Of a node of a cluster. 1: a write has waited for half of `storage.stall-timeout`. 2: the node stands aside.
+        DISK_STALL: Gauge = "perpetuo_disk_stall" [];
         /// Certificates in use that expire within 21 days, by port.
         CERTIFICATES_EXPIRING: Gauge = "certificates_expiring" [purpose];
         /// When the certificate of a port expires, in seconds since 1970.

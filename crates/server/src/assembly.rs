@@ -27,6 +27,9 @@ pub(crate) const BALANCE_INTERVAL: Duration = Duration::from_millis(500);
 /// How far the clocks of two nodes may be apart, unless somebody says otherwise.
 pub(crate) const CLOCK_SKEW_MAX: Duration = Duration::from_millis(500);
 
+/// With the failover that follows, that is within the 10 s that SDKs give a call.
+const STALL_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// What a node is told about itself and its cluster.
 #[derive(Clone, Debug)]
 pub struct Options {
@@ -47,6 +50,8 @@ pub struct Options {
     pub namespace_retention: Duration,
     /// How often a node looks whether it leads more than its share; `None`: leaders stay.
     pub balance_interval: Option<Duration>,
+    /// See [`cluster::Config::stall_timeout`].
+    pub stall_timeout: Option<Duration>,
     pub replication: Replication,
     pub consensus: consensus::Config,
     pub history: history::Config,
@@ -73,6 +78,7 @@ impl Options {
             namespaces: vec!["default".to_owned()],
             namespace_retention: Duration::from_secs(24 * 3600),
             balance_interval: Some(BALANCE_INTERVAL),
+            stall_timeout: Some(STALL_TIMEOUT),
             replication: Replication::default(),
             consensus: consensus::Config::default(),
             history: history::Config::default(),
@@ -98,6 +104,7 @@ impl Options {
             namespaces,
             namespace_retention: self.namespace_retention,
             balance_interval: self.balance_interval,
+            stall_timeout: self.stall_timeout,
             replication: self.replication,
         }
     }

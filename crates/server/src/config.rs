@@ -158,6 +158,7 @@ impl Config {
             matching: matching::Config::default(),
             frontend: frontend(&settings),
             balance_interval: Some(BALANCE_INTERVAL),
+            stall_timeout: Some(settings.duration("storage.stall-timeout")).filter(|timeout| !timeout.is_zero()),
             replication: replication(&settings),
         };
         let address = |key| filled(&settings, key);

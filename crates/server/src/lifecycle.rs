@@ -12,13 +12,15 @@
 
 use std::time::Duration;
 
-use cluster::Node;
+use cluster::{Node, Stall};
 use futures_util::FutureExt as _;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 /// How often a drained node looks whether it was elected after all.
 const KEEP_AWAY_INTERVAL: Duration = Duration::from_millis(200);
+/// A load balancer may bring clients back before it has noticed.
+const SEND_AWAY_INTERVAL: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Phase {
@@ -91,9 +93,11 @@ impl Lifecycle {
         node.ready().await;
         loop {
             self.enter(Phase::Serving);
-            frontend.welcome(true).await;
-            if wanted.wait_for(|is_wanted| *is_wanted).await.is_err() {
-                return;
+            tokio::select! {
+                biased;
+                () = welcome(&node, &frontend) => return,
+                // The sender is in `self`.
+                _ = wanted.wait_for(|is_wanted| *is_wanted) => {}
             }
             self.enter(Phase::Draining);
             tracing::info!(leads = node.leads(), "draining");
@@ -132,6 +136,22 @@ impl Lifecycle {
             }
             enters
         });
+    }
+}
+
+/// For as long as the node lives. While it stands aside, workers would poll here in vain.
+async fn welcome(node: &Node, frontend: &frontend::Service) {
+    let mut stall = node.stall();
+    loop {
+        frontend.welcome(true).await;
+        if stall.wait_for(|stall| *stall == Stall::Aside).await.is_err() {
+            return;
+        }
+        frontend.welcome(false).await;
+        while *stall.borrow_and_update() == Stall::Aside {
+            frontend.send_away();
+            let _ = timeout(SEND_AWAY_INTERVAL, stall.changed()).await;
+        }
     }
 }
 

@@ -137,6 +137,7 @@ async fn options(seed: u64, index: usize, life: u64, moves: Option<Moves>) -> Op
     // While nodes are updated one by one, some behave in the old way and some in the new one.
     let is_mixed = seed % 3 == 1;
     configure(&mut options, if is_mixed { seed ^ ((index as u64 + 1) << 32) ^ life } else { seed });
+    state::configure(&mut options, seed);
     if let Some(moves) = moves {
         options.replication = Replication { copies: COPIES, replace_dead_after: moves.patience };
         if index == FOUNDERS {
@@ -185,9 +186,9 @@ fn configure(options: &mut Options, seed: u64) {
         options.matching.tasks_per_partition_max = 1;
         options.matching.tasks_max = if seed % 9 < 6 { options.matching.tasks_max } else { 1 };
     }
-    // Shards wait for a store that is slow, see `state::slow`.
-    if seed % 10 == 2 && !Planted::any() {
-        options.history.unapplied_bytes_max = 1;
+    // All proposals are large, and a node has one at a time.
+    if seed % 7 == 5 {
+        options.consensus.allowance_bytes = 1;
     }
     // Each timer is a flood, and errands wait for each other.
     if seed % 4 == 1 {

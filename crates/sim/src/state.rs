@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use base::Planted;
 use bytes::Bytes;
+use server::assembly::Options;
 use storage::{Ahead, Batch, Kv, KvError, KvSnapshot, LsmConfig, LsmKv, MemoryDisk, MemoryKv, Pairs, Scan};
 use tokio::time::Instant;
 
@@ -88,9 +89,24 @@ struct Slow {
 
 const WITHOUT_ROOM: Duration = Duration::from_millis(900);
 
+fn is_slow(seed: u64) -> bool {
+    seed % 5 == 2 && !Planted::any()
+}
+
+/// How the nodes of a seed bear a disk that is slow.
+pub(crate) fn configure(options: &mut Options, seed: u64) {
+    if is_slow(seed) && seed.is_multiple_of(2) {
+        options.history.unapplied_bytes_max = 1;
+    }
+    // Where syncs are slow, nodes stand aside. Not with slow stores, which are so after the healing, too.
+    if seed % 5 > 2 {
+        options.stall_timeout = Some(Duration::from_millis(200));
+    }
+}
+
 /// For some seeds. Each node has its own period, so that they are slow alone and together.
 pub(crate) fn slow(kv: Arc<dyn Kv>, seed: u64, node: usize) -> Arc<dyn Kv> {
-    if seed % 5 != 2 || Planted::any() {
+    if !is_slow(seed) {
         return kv;
     }
     Arc::new(Slow { kv, opened: Instant::now(), period: Duration::from_millis(3_100 + 700 * node as u64) })

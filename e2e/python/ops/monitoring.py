@@ -158,10 +158,10 @@ async def one_that_is_slow(stage: Stage) -> None:
     node.serving()
     client = await Client.connect(node.address)
     await client.start_workflow("Deed", "wait", id="early", task_queue="nobody-at-all")
-    node.suffer(sync_ms=1500, ahead_seconds=600)
+    node.trouble.suffer(sync_ms=1500, ahead_seconds=600)
     for number in range(3):
         await client.start_workflow("Deed", "wait", id=f"late-{number}", task_queue="nobody-at-all")
-    node.suffer(sync_ms=0, ahead_seconds=600)
+    node.trouble.suffer(sync_ms=0, ahead_seconds=600)
     await stage.fires(
         "PerpetuoDiskSlow", "PerpetuoCommitsSlow", "PerpetuoStartsSlow", "PerpetuoTasksWait", "PerpetuoNoWorkers"
     )

@@ -1,6 +1,5 @@
-/* A slow disk and a clock that is ahead, for one process: LD_PRELOAD. The file that TROUBLE
- * names has two numbers: by how many milliseconds each sync takes longer, and by how many
- * seconds the clock is ahead. It is read with each sync. */
+/* A slow disk and a clock that is ahead: LD_PRELOAD. The file that TROUBLE names is read with
+ * each sync, and has the numbers of `struct trouble`. */
 #define _GNU_SOURCE
 #include <stdio.h>
 #include <stdlib.h>
@@ -8,16 +7,40 @@
 #include <time.h>
 #include <unistd.h>
 
+struct trouble {
+    long sync_ms;       /* Each sync takes so much longer. -1: until that changes. */
+    long mb_per_second; /* And as long as what its thread has written takes at this pace. 0: no longer. */
+    long ahead_seconds;
+    long process;       /* Who is meant. 0: all. */
+};
+
+static const long HANG_LOOK_MS = 20;
+
 static volatile long ahead_seconds;
+static __thread long unsynced_bytes;
+
+static struct trouble look(void) {
+    struct trouble none = {0}, read;
+    FILE *file = fopen(getenv("TROUBLE"), "r");
+    if (!file) return none;
+    int count = fscanf(file, "%ld %ld %ld %ld", &read.sync_ms, &read.mb_per_second, &read.ahead_seconds, &read.process);
+    fclose(file);
+    if (count != 4 || (read.process && read.process != getpid())) return none;
+    ahead_seconds = read.ahead_seconds;
+    return read;
+}
 
 static void suffer(void) {
-    long delay_ms = 0, ahead = 0;
-    FILE *file = fopen(getenv("TROUBLE"), "r");
-    if (!file) return;
-    if (fscanf(file, "%ld %ld", &delay_ms, &ahead) == 2) ahead_seconds = ahead;
-    fclose(file);
-    struct timespec delay = {delay_ms / 1000, delay_ms % 1000 * 1000000};
-    nanosleep(&delay, NULL);
+    struct trouble now;
+    while ((now = look()).sync_ms < 0) usleep(HANG_LOOK_MS * 1000);
+    long micros = now.sync_ms * 1000 + (now.mb_per_second ? unsynced_bytes / now.mb_per_second : 0);
+    unsynced_bytes = 0;
+    if (micros) usleep(micros);
+}
+
+ssize_t pwrite64(int file, const void *bytes, size_t count, off64_t offset) {
+    unsynced_bytes += count;
+    return syscall(SYS_pwrite64, file, bytes, count, offset);
 }
 
 int fdatasync(int file) {

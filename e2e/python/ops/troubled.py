@@ -89,20 +89,30 @@ class Tight(Lone):
         resource.prlimit(self.process.pid, resource.RLIMIT_NOFILE, (open_now * 8 // 7, hard))
 
 
-class Slow(Lone):
-    """Its disk can become slow, its clock can be put forward."""
+class Trouble:
+    """The disk of processes that are started with `environment` can become slow, and their clock can be put forward."""
 
-    def __init__(self, binary: str, folder: pathlib.Path) -> None:
-        folder.mkdir()
-        self.trouble, library = folder / "trouble", folder / "trouble.so"
+    HANGS = -1
+
+    def __init__(self, folder: pathlib.Path) -> None:
+        self.file, library = folder / "trouble", folder / "trouble.so"
         subprocess.run(
             ["cc", "-shared", "-fPIC", "-O1", "-o", library, pathlib.Path(__file__).with_name("trouble.c")], check=True
         )
-        self.suffer(0, 0)
-        super().__init__(binary, folder, environment={"LD_PRELOAD": str(library), "TROUBLE": str(self.trouble)})
+        self.environment = {"LD_PRELOAD": str(library), "TROUBLE": str(self.file)}
+        self.suffer(0)
 
-    def suffer(self, sync_ms: int, ahead_seconds: int) -> None:
-        self.trouble.write_text(f"{sync_ms} {ahead_seconds}\n")
+    def suffer(self, sync_ms: int, *, mb_per_second: int = 0, ahead_seconds: int = 0, pid: int = 0) -> None:
+        self.file.write_text(f"{sync_ms} {mb_per_second} {ahead_seconds} {pid}\n")
+
+
+class Slow(Lone):
+    """Has a `trouble`."""
+
+    def __init__(self, binary: str, folder: pathlib.Path) -> None:
+        folder.mkdir()
+        self.trouble = Trouble(folder)
+        super().__init__(binary, folder, environment=self.trouble.environment)
 
 
 class Forsaken(Lone):

@@ -251,12 +251,22 @@ fn a_node_without_room_is_no_place_for_leaders() {
     world.run(1000);
     world.until_all_see(|_, view| view.eligible == ids(1..=2));
     assert!(world.nodes.values().all(|gossip| gossip.cluster_shortage().is_some()), "a majority is both");
-    assert_eq!(world.nodes[&NodeId(2)].with_room(), ids([1]));
+    assert_eq!(world.nodes[&NodeId(2)].sound(), ids([1]));
     world.say(1, |own| own.shortage = shortage(2));
     world.until_all_see(|_, view| view.eligible == ids([2]) && view.live == ids(1..=2));
-    assert_eq!(world.nodes[&NodeId(2)].with_room(), []);
+    assert_eq!(world.nodes[&NodeId(2)].sound(), []);
     world.say(1, |own| own.shortage = None);
     world.until_all_see(|_, view| view.eligible == ids(1..=2));
+}
+
+#[test]
+fn a_node_whose_disk_is_stalled_is_not_counted_on_and_keeps_its_partitions() {
+    let mut world = World::new(3, 4);
+    world.until_all_see(|_, view| view.eligible == ids(1..=3));
+    world.say(1, |own| own.stalled = true);
+    world.run(1000);
+    assert_eq!(world.nodes[&NodeId(2)].sound(), ids([3]));
+    assert_eq!(world.nodes[&NodeId(2)].view().eligible, ids(1..=3));
 }
 
 #[test]

@@ -23,18 +23,12 @@ impl Router {
         tokio::select! {
             biased;
             result = work => result,
-            dead = self.majority_lost(shard) => {
-                let names: Vec<String> = dead.iter().map(|node| format!("node {node}")).collect();
-                Err(Error::Unavailable(format!(
-                    "shard {shard} has lost the majority of its replicas: {} dead. It serves again when they are back",
-                    names.join(" and ") + if dead.len() == 1 { " is" } else { " are" },
-                )))
-            }
+            reason = self.majority_lost(shard) => Err(Error::Unavailable(reason)),
         }
     }
 
-    /// Ready with the dead nodes once they have been a majority for a while.
-    async fn majority_lost(&self, shard: ShardId) -> Vec<NodeId> {
+    /// Ready with the reason once a majority has been dead for a while, or at once when it is this node that is away.
+    async fn majority_lost(&self, shard: ShardId) -> String {
         let mut version = self.membership_version();
         loop {
             version.mark_unchanged();
@@ -44,8 +38,15 @@ impl Router {
                 }
                 continue;
             };
+            if self.inner.peers.as_ref().is_some_and(|peers| peers.is_aside()) {
+                return format!("the disk of node {} is stalled: ask another node", self.inner.this);
+            }
             if timeout(PATIENCE, version.changed()).await.is_err() {
-                return dead;
+                let names: Vec<String> = dead.iter().map(|node| format!("node {node}")).collect();
+                return format!(
+                    "shard {shard} has lost the majority of its replicas: {} dead. It serves again when they are back",
+                    names.join(" and ") + if dead.len() == 1 { " is" } else { " are" },
+                );
             }
         }
     }

@@ -298,6 +298,7 @@ impl Cluster {
             namespaces: vec!["default".to_owned()],
             namespace_retention: Duration::from_secs(3600),
             clock_skew_max: Duration::from_millis(500),
+            stall_timeout: None,
             balance_interval: self.balance_interval,
             replication: self.replication,
         }

@@ -140,6 +140,7 @@ impl World {
             namespaces: vec!["default".into(), "other".into()],
             namespace_retention: self.retention,
             clock_skew_max: Duration::from_millis(500),
+            stall_timeout: None,
             balance_interval: None,
             replication: cluster::Replication::default(),
         };

@@ -324,6 +324,12 @@ fn room() -> Vec<Panel> {
             "1: nothing new begins. 2: only reads, ends and deletions.",
             &[("{{instance}}", "perpetuo_disk_shortage{job=~\"$job\"}")],
         ),
+        lines(
+            "Stalled",
+            "none",
+            "1: a write has been waiting for seconds. 2: the node leaves its work to the others.",
+            &[("{{instance}}", "perpetuo_disk_stall{job=~\"$job\"}")],
+        ),
     ]
 }
 

@@ -267,6 +267,12 @@ pub(crate) const KEYS: &[Key] = &[
         doc: "Room to keep free on the disk of the data: a size (`512MiB`), a percentage of the file system (`5%`), or `auto`. Below it nothing new begins; see docs/operations/disk.md. `0` is off.",
     },
     Key {
+        name: "storage.stall-timeout",
+        kind: Kind::Duration,
+        default: "5s",
+        doc: "When a write has waited so long for its disk, the node leaves its work to the others until that has caught up, if they can do without it; see docs/operations/disk.md. `0s` is off.",
+    },
+    Key {
         name: "storage.copy-rate",
         kind: Kind::Bytes,
         default: "64MiB",

@@ -46,7 +46,11 @@ fn a_node_has_a_name_and_a_place() {
 #[test]
 fn defaults_are_those_of_the_crates() {
     let Config { options, .. } = Config::of(file(document::EXAMPLE), Profile::Cluster).expect("valid");
-    assert_eq!(options.frontend, frontend::Config { in_flight_bytes_max: memory::part(), ..Default::default() });
+    // That one is of the machine.
+    let in_flight_bytes_max = options.frontend.in_flight_bytes_max;
+    assert!((64 << 20..=4 << 30).contains(&(in_flight_bytes_max as u64)), "{in_flight_bytes_max}");
+    assert_eq!(options.frontend, frontend::Config { in_flight_bytes_max, ..Default::default() });
+    assert_eq!(options.stall_timeout, Options::single(options.node).stall_timeout);
     let (ours, theirs) = (options.history.limits, history::Config::default().limits);
     assert_eq!(format!("{ours:?}"), format!("{theirs:?}"));
 }

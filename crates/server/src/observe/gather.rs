@@ -56,6 +56,7 @@ pub(super) fn node(parts: &Parts) {
     metrics::VISIBILITY_INDEX_BYTES.set([], float(parts.index.size_bytes()));
     let level = parts.node.disk_shortage().map_or(SpaceLevel::Ample, |shortage| shortage.level);
     metrics::DISK_SHORTAGE.set([], f64::from(level as u8));
+    metrics::DISK_STALL.set([], f64::from(*parts.node.stall().borrow() as u8));
 }
 
 /// Of all files below; those that go meanwhile do not count.

@@ -7,7 +7,8 @@
 //! | no leader of the metadata group known | ✓ | no | ✓ |
 //! | the disk is nearly full | ✓ | ✓, and says so | by service |
 //! | draining, about to stop | ✓ | no | no |
-//! | the disk does not answer for half a minute | no | no | ✓ |
+//! | the disk is stalled, and the node stands aside | ✓ | no | no |
+//! | the disk does not answer for half a minute | no | no | ✓, unless it stands aside |
 //!
 //! A node without room stays ready: its workers must be able to end what they have begun.
 
@@ -16,6 +17,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use cluster::Stall;
 use consensus::Role;
 use http::{Response, StatusCode};
 use http_body_util::Full;
@@ -25,8 +27,7 @@ use tokio::time::Instant;
 use crate::assembly::Parts;
 use crate::lifecycle::Phase;
 
-/// A write of the log that takes longer will not come back. Others take over once the
-/// process is gone, not before: it still says that it lives.
+/// A write of the log that takes longer will not come back.
 const STUCK_AFTER: Duration = Duration::from_secs(30);
 
 /// One question and its answer.
@@ -89,11 +90,17 @@ pub(super) fn ready(parts: &Parts, phase: Phase, pulse: &Pulse) -> Vec<Check> {
     let disk = parts.node.disk_shortage().map_or(Verdict::Good, |shortage| {
         Verdict::Noted(format!("{} bytes are free in {}", shortage.free_bytes, shortage.place))
     });
+    let stall = match *parts.node.stall().borrow() {
+        Stall::None => Verdict::Good,
+        Stall::Told => Verdict::Noted("the disk is stalled".to_owned()),
+        Stall::Aside => Verdict::Bad("the disk is stalled, and others do the work".to_owned()),
+    };
     vec![
         check("phase", (phase != Phase::Serving).then_some(phase.name())),
         check("metadata", (!knows_cluster).then_some("nothing is known of the cluster yet")),
         check("quorum", (!knows_leader).then_some("no leader of the metadata group is known")),
         pulse.check(),
+        Check { name: "stall", verdict: stall },
         Check { name: "disk", verdict: disk },
     ]
 }

@@ -1,19 +1,20 @@
-//! Three nodes, whose disks fill up one after the other.
+//! Three nodes, whose disks fill up or stall one after the other.
 
 use std::future::Future;
 use std::time::Duration;
 
 use base::NodeId;
-use cluster::Member;
+use cluster::{Member, Stall};
 use consensus::Role;
 use server::assembly::Options;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status};
 
-use crate::injected::{Node, SEGMENT_BYTES};
+use crate::injected::{Fails, Node, SEGMENT_BYTES};
 
 const RESERVE_BYTES: u64 = 64 * SEGMENT_BYTES;
 const PATIENCE: Duration = Duration::from_secs(60);
+const STALL_TIMEOUT: Duration = Duration::from_secs(1);
 
 async fn until<F: Future<Output = bool>>(what: &str, mut is_so: impl FnMut() -> F) {
     let deadline = Instant::now() + PATIENCE;
@@ -39,7 +40,9 @@ async fn nodes() -> Vec<Node> {
     // Together: a new cluster waits for all of its nodes.
     let nodes = futures_util::future::join_all((1..=3).map(async |id| {
         let consensus = consensus::Config { log_keep_bytes: 4 << 10, ..Default::default() };
-        let options = Options { members: members.clone(), shards: 2, consensus, ..Options::single(NodeId(id)) };
+        let mut options = Options { members: members.clone(), shards: 2, consensus, ..Options::single(NodeId(id)) };
+        // A shard waits for its store at once.
+        (options.stall_timeout, options.history.unapplied_bytes_max) = (Some(STALL_TIMEOUT), 1);
         Node::with(options, RESERVE_BYTES).await
     }))
     .await;
@@ -87,10 +90,75 @@ async fn a_majority_with_room_goes_on_and_a_minority_is_spared() {
     for node in &nodes {
         node.disk.set_capacity(None);
     }
-    until("serving through all nodes", async || {
-        first.begin().await.is_ok() && second.begin().await.is_ok() && third.begin().await.is_ok()
+    until_all_are_well(&nodes).await;
+    assert!(first.rows() > 2_000);
+}
+
+/// Has work done through the node until `watched` is as far as that.
+async fn work_until(through: &Node, watched: &Node, stall: Stall) {
+    let mut stalls = watched.running.node().stall();
+    let work = until("stalled", async || {
+        let _maybe = through.begin().await;
+        false
+    });
+    tokio::select! {
+        () = work => {}
+        reached = stalls.wait_for(|now| *now == stall) => drop(reached.unwrap()),
+    }
+}
+
+/// With so many in a row, of both shards.
+async fn until_it_serves(node: &Node) {
+    until("serving", async || {
+        for _ in 0..30 {
+            if node.begin().await.is_err() {
+                return false;
+            }
+        }
+        true
     })
     .await;
-    until("the same everywhere", async || first.rows() == second.rows() && second.rows() == third.rows()).await;
-    assert!(first.rows() > 2_000);
+}
+
+async fn until_all_are_well(nodes: &[Node]) {
+    for node in nodes {
+        until_it_serves(node).await;
+    }
+    until("the same everywhere", async || nodes.iter().all(|node| node.rows() == nodes[0].rows())).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_whose_store_is_stalled_stands_aside_unless_it_is_needed() {
+    let mut nodes = nodes().await;
+    let leads = |node: &Node| {
+        node.running.node().groups().iter().any(|(_, group)| matches!(*group.role().borrow(), Role::Leader { .. }))
+    };
+    nodes.sort_by_cached_key(|node| !leads(node));
+    let [first, second, third] = &nodes[..] else { panic!("three nodes") };
+
+    first.kv.set(Fails::Room);
+    work_until(third, first, Stall::Aside).await;
+    until_it_serves(third).await;
+    until("told so", async || first.begin().await.is_err_and(|status| status.message().contains("is stalled"))).await;
+
+    second.kv.set(Fails::Room);
+    work_until(third, second, Stall::Told).await;
+    assert!(timeout(2 * STALL_TIMEOUT, work_until(third, second, Stall::Aside)).await.is_err(), "it is needed");
+
+    first.kv.set(Fails::Nothing);
+    second.kv.set(Fails::Nothing);
+    until_all_are_well(&nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_whose_log_is_stalled_stands_aside() {
+    let nodes = nodes().await;
+    // The one dials the others, the other is dialled.
+    for stalled in [&nodes[0], &nodes[2]] {
+        stalled.disk.set_sync_latency(4 * STALL_TIMEOUT);
+        work_until(&nodes[1], stalled, Stall::Aside).await;
+        until("missed", async || nodes[1].running.node().router().live_nodes().len() == 2).await;
+        stalled.disk.set_sync_latency(Duration::ZERO);
+        until_all_are_well(&nodes).await;
+    }
 }

@@ -27,8 +27,10 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// What fails in the store.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[repr(u8)]
-enum Fails {
+pub(crate) enum Fails {
     Nothing,
+    /// Its flush does not end.
+    Room,
     Write,
     Checkpoint,
     /// For good.
@@ -40,13 +42,13 @@ enum Fails {
 }
 
 #[derive(Clone)]
-struct FaultyKv {
+pub(crate) struct FaultyKv {
     kv: MemoryKv,
     fails: Arc<AtomicU8>,
 }
 
 impl FaultyKv {
-    fn set(&self, fails: Fails) {
+    pub(crate) fn set(&self, fails: Fails) {
         self.fails.store(fails as u8, Ordering::Relaxed);
     }
 
@@ -82,7 +84,7 @@ impl Kv for FaultyKv {
     }
 
     fn make_room(&self) -> Result<bool, KvError> {
-        Ok(true)
+        Ok(self.check_for(Fails::Room).is_ok())
     }
 
     fn snapshot(&self) -> Result<Arc<dyn KvSnapshot>, KvError> {
@@ -102,7 +104,7 @@ impl Kv for FaultyKv {
 /// A node, alone or one of several in this process.
 pub(crate) struct Node {
     pub(crate) disk: MemoryDisk,
-    kv: FaultyKv,
+    pub(crate) kv: FaultyKv,
     pub(crate) running: Running,
     id: NodeId,
     begun: Mutex<u32>,

@@ -30,7 +30,7 @@ use crate::process;
 use crate::start_dev::{Server, start};
 
 /// What only a cluster, certificates or trouble can move; `e2e/python/ops/monitoring.py` has those. Archives are in
-/// `e2e/python/archive.py`, cold reads in `crates/storage/tests/suite/disk.rs`.
+/// `e2e/python/archive.py`, stalls in `e2e/python/ops/stalled.py`, cold reads in `crates/storage/tests/suite/disk.rs`.
 const ELSEWHERE: &[&str] = &[
     "archiver_archive_target_latency",
     "cache_miss",
@@ -38,6 +38,7 @@ const ELSEWHERE: &[&str] = &[
     "membership_changed_count",
     "perpetuo_certificate_expiry_timestamp_seconds",
     "perpetuo_disk_shortage",
+    "perpetuo_disk_stall",
     "perpetuo_raft_log_lag_entries",
     "perpetuo_raft_proposals_pending",
     "perpetuo_shard_failover_seconds",

@@ -42,6 +42,7 @@ pub(super) fn run(names: &[String], binary: &Path) -> Result<()> {
                 shell::need("cc", "--version", &["gcc", "libc6-dev"])?;
                 shell::run(Command::new(go_build("./dashboards")?).args(dashboards()?))?;
                 run_script(script("monitoring.py")?.arg(binary))?;
+                run_script(script("stalled.py")?.arg(binary))?;
             }
             "chart" => match go_program("helm", HELM) {
                 Ok(helm) => run_script(script("chart.py")?.args([binary, &helm]))?,
