@@ -16,7 +16,7 @@ from copies import new_copy
 from loads import SETTLING_SECONDS, bench, bench_command, new_node
 from processes import peak_bytes, written_bytes
 from servers import Cluster
-from turns import command_line, take_turns, tell
+from turns import command_line, take_turns, tell, tell_terms
 
 ROWS = {"one": 1, "three": 3}
 OPTIONS = ("--shards", "64", "--log-level", "error")
@@ -27,18 +27,13 @@ NAMES = ("MB per second", "CPU ms for a MB", "MB written for a MB", "p99 ms", "p
 FIGURES = {name: lambda report, name=name: report[name] for name in NAMES}
 
 
-def terms(cluster: Cluster) -> int:
-    argv = [cluster.binary, "shard", "list", "--address", cluster.node(1)["admin_address"], "--output", "json"]
-    return sum(shard["term"] for shard in json.loads(subprocess.run(argv, capture_output=True).stdout))
-
-
 def run(binary: str, nodes: int, server: str, input_bytes: int) -> dict:
     with contextlib.ExitStack() as stack:
         if nodes == 1:
             servers, elections = stack.enter_context(new_node(new_copy(server), *OPTIONS)), lambda: 0
         else:
             servers = stack.enter_context(Cluster(new_copy(server), nodes, options=OPTIONS))
-            elections = partial(terms, servers)
+            elections = servers.terms
             time.sleep(SETTLING_SECONDS)
         elected, written = elections(), written_bytes(tempfile.gettempdir())
         with subprocess.Popen(bench_command(binary, servers, OTHERS), stdout=subprocess.PIPE) as others:
@@ -58,8 +53,7 @@ def main() -> None:
         runs = take_turns(pairs, partial(run, binary, ROWS[row], binary, 1_000_000), partial(run, binary, ROWS[row], *other))
         tell(runs, row, name, FIGURES)
         if ROWS[row] > 1:
-            ours, theirs = ([report["terms"] for report in side] for side in zip(*runs))
-            print(f"{row}  new terms {ours}  {name} {theirs}", flush=True)
+            tell_terms(runs, row, name)
 
 
 if __name__ == "__main__":

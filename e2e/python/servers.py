@@ -187,6 +187,11 @@ class Cluster:
                 return json.loads(done.stdout)["leader"]
         raise RuntimeError(f"no node knows the leader of {workflow_id}")
 
+    def terms(self) -> int:
+        """The sum of those of all shards."""
+        argv = [self.binary, "shard", "list", "--address", self.node(1)["admin_address"], "--output", "json"]
+        return sum(shard["term"] for shard in json.loads(subprocess.run(argv, capture_output=True).stdout))
+
     def pid(self, node_id: int) -> int:
         return self.restarted[node_id].pid if node_id in self.restarted else self.node(node_id)["pid"]
 

@@ -63,3 +63,9 @@ def tell(runs: list[tuple[dict, dict]], title: str, name: str, figures: dict[str
         mine, theirs = (median(column) for column in columns)
         spread = f"{median(ratios):.2f} ({ratios[0]:.2f} to {ratios[-1]:.2f})"
         print(f"{title}  {figure_name:20} {mine:9.3f}  {name} {theirs:9.3f}  ratio {spread}", flush=True)
+
+
+def tell_terms(runs: list[tuple[dict, dict]], title: str, name: str) -> None:
+    """Of each run, since most should have none."""
+    ours, theirs = ([report["terms"] for report in side] for side in zip(*runs))
+    print(f"{title}  new terms {ours}  {name} {theirs}", flush=True)

@@ -45,6 +45,8 @@ pub(crate) enum Part {
     Crowds,
     /// Inputs of a megabyte, as fast as they are taken.
     Payloads,
+    /// Three nodes whose disks are slow, or of which one hangs.
+    Disks,
     /// Ten million open workflows.
     Open,
 }
@@ -94,6 +96,10 @@ pub(crate) fn bench(parts: &[Part], pairs: u32, binary: Option<PathBuf>) -> Resu
             Part::Queues => ("queues.py", None),
             Part::Crowds => ("crowds.py", None),
             Part::Payloads => ("payloads.py", None),
+            Part::Disks => {
+                shell::need("cc", "--version", &["gcc", "libc6-dev"])?;
+                ("disks.py", None)
+            }
             Part::Open => ("aging.py", Some("open".into())),
         };
         let mut python = Command::new("python3");

@@ -1,0 +1,79 @@
+"""Three nodes with 64 shards take inputs of 500 KB faster than their disks do; and what small starts feel meanwhile.
+
+    python3 e2e/python/disks.py BINARY [PAIRS [BEFORE [ROW]...]]
+
+    hang   no sync of the third node ends while the load lasts
+    slow   all nodes write their logs, and their other files, at 30 MB a second
+    kill   that, and the third node is killed
+
+It takes turns with the build BEFORE, or else with disks that are left alone. Clients ask the first two nodes. It needs `cc`.
+"""
+
+import contextlib
+import json
+import pathlib
+import subprocess
+import tempfile
+import threading
+import time
+import types
+from functools import partial
+
+from copies import new_copy
+from loads import SETTLING_SECONDS, bench, bench_command
+from ops.troubled import Trouble
+from servers import Cluster
+from turns import command_line, take_turns, tell, tell_terms
+
+# Large starts in flight.
+ROWS = {"hang": 8, "slow": 64, "kill": 64}
+MB_PER_SECOND = 30
+SECONDS = 15
+KILLED_AFTER_SECONDS = 4
+INPUT_BYTES = 500_000
+STARTS = ["--scenario", "start", "--leave-open", "--verify-max", "0", "--timeout", "120s", "--warmup", "0s", "--duration", f"{SECONDS}s"]
+LARGE = [*STARTS, "--input-bytes", str(INPUT_BYTES)]
+SMALL = [*STARTS, "-c", "2000", "--rate", "50"]
+NAMES = ("MB per second", "p99 ms", "p50 ms of small", "p99 ms of small")
+FIGURES = {name: lambda report, name=name: report[name] for name in NAMES}
+
+
+def later(stack: contextlib.ExitStack, seconds: float, deed: partial) -> None:
+    timer = threading.Timer(seconds, deed)
+    timer.start()
+    stack.callback(timer.join)
+
+
+def run(binary: str, row: str, server: str, is_troubled: bool) -> dict:
+    with contextlib.ExitStack() as stack:
+        trouble = Trouble(pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="perpetuo-disks-"))))
+        cluster = stack.enter_context(Cluster(new_copy(server), 3, trouble.environment, ("--shards", "64", "--log-level", "error")))
+        asked = types.SimpleNamespace(addresses=cluster.addresses[:2], pids=cluster.pids[:2])
+        time.sleep(SETTLING_SECONDS)
+        elected = cluster.terms()
+        if is_troubled:
+            if row == "hang":
+                trouble.suffer(Trouble.HANGS, pid=cluster.pid(3))
+            else:
+                trouble.suffer(1, mb_per_second=MB_PER_SECOND)
+            later(stack, SECONDS, partial(trouble.suffer, 0))
+        if row == "kill":
+            later(stack, KILLED_AFTER_SECONDS, partial(cluster.kill, 3))
+        with subprocess.Popen(bench_command(binary, asked, SMALL), stdout=subprocess.PIPE) as others:
+            large = bench(binary, asked, [*LARGE, "-c", str(ROWS[row])])["latency_ms"]
+            small = json.load(others.stdout)["latency_ms"]
+        figures = (large["count"] * INPUT_BYTES / 1e6 / SECONDS, large["p99"], small["p50"], small["p99"])
+        return dict(zip(NAMES, figures), terms=cluster.terms() - elected)
+
+
+def main() -> None:
+    binary, pairs, before, rows = command_line(__doc__, list(ROWS))
+    name, other = ("before", (before, True)) if before else ("well", (binary, False))
+    for row in rows:
+        runs = take_turns(pairs, partial(run, binary, row, binary, True), partial(run, binary, row, *other))
+        tell(runs, row, name, FIGURES)
+        tell_terms(runs, row, name)
+
+
+if __name__ == "__main__":
+    main()
