@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use base::NodeId;
+use openraft::raft::VoteRequest;
 use openraft::rt::WatchReceiver as _;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::harness::*;
 use crate::gather::NODE;
+use crate::types::{Vote, log_id};
 use crate::{Config, Role};
 
 const PULSES: u32 = 50;
@@ -87,13 +89,13 @@ async fn a_group_that_is_stuck_at_a_far_follower_does_not_cost_the_others_their_
     let role = other.status().role;
     assert!(matches!(role, Role::Leader { .. }));
 
-    // Its Raft waits for the vote of the next term to be written.
-    cluster.group(leader).transfer_leader(NodeId(3)).await.unwrap();
-    let (_, term) = cluster.leader_among(&[3], term).await;
-    sleep(Duration::from_secs(1)).await;
     cluster.nodes[&2].disk.set_sync_latency(PATIENCE);
-    cluster.group(3).transfer_leader(NodeId(leader)).await.unwrap();
-    cluster.leader_among(&[leader], term).await;
-    sleep(Duration::from_secs(20)).await;
+    let vote = VoteRequest {
+        vote: Vote::new(term.0 + 1, 3),
+        last_log_id: Some(log_id(term.0, 99)),
+        leadership_transfer: true,
+    };
+    let stuck = cluster.group(2);
+    assert!(timeout(Duration::from_secs(20), stuck.shared.raft.vote(vote)).await.is_err(), "it waits for its disk");
     assert_eq!(other.status().role, role);
 }
