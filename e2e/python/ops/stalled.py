@@ -42,16 +42,20 @@ async def start(client: Client, started: list[str]) -> None:
     started.append(name)
 
 
-async def refusal(client: Client) -> str:
+async def until_refused(client: Client) -> None:
     request = PollActivityTaskQueueRequest(namespace="default", task_queue=TaskQueue(name="idle"))
     # It would wait here for tasks that go to other nodes.
-    answer = await client.workflow_service.poll_activity_task_queue(request, timeout=timedelta(seconds=70))
+    answer = await client.workflow_service.poll_activity_task_queue(request, retry=True, timeout=timedelta(seconds=70))
     assert not answer.task_token
-    try:
-        await client.workflow_service.describe_workflow_execution(FIRST, retry=False)
-    except RPCError as error:
-        return error.message
-    raise AssertionError("it cannot know")
+    said = ""
+    # A call may also meet the end of its connection.
+    while "the disk of node 3 is stalled" not in said:
+        try:
+            await client.workflow_service.describe_workflow_execution(FIRST, retry=False)
+        except RPCError as error:
+            said = error.message
+        else:
+            raise AssertionError("it cannot know")
 
 
 async def perform(cluster: Cluster, trouble: Trouble) -> None:
@@ -62,18 +66,18 @@ async def perform(cluster: Cluster, trouble: Trouble) -> None:
         await start(here, started)
 
     trouble.suffer(Trouble.HANGS, pid=stalled["pid"])
-    while await here.service_client.check_health():
+    while await here.service_client.check_health(retry=True):
         await start(there, started)
         await asyncio.sleep(0.05)
     status, text = page(stalled, "/readyz")
     assert status == 503 and "[-] stall: the disk is stalled" in text, text
     assert "\nperpetuo_disk_stall 2\n" in page(stalled, "/metrics")[1]
-    assert "the disk of node 3 is stalled" in (said := await refusal(here)), said
+    await until_refused(here)
     for _ in range(WORKFLOWS):
         await start(there, started)
 
     trouble.suffer(0)
-    while not await here.service_client.check_health() or page(stalled, "/readyz")[0] != 200:
+    while not await here.service_client.check_health(retry=True) or page(stalled, "/readyz")[0] != 200:
         await asyncio.sleep(0.05)
     # Now nothing goes without it.
     cluster.kill(2)
