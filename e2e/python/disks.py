@@ -3,6 +3,7 @@
     python3 e2e/python/disks.py BINARY [PAIRS [BEFORE [ROW]...]]
 
     hang   no sync of the third node ends while the load lasts
+    state  none of its state, as when that has a disk of its own
     slow   all nodes write their logs, and their other files, at 30 MB a second
     kill   that, and the third node is killed
 
@@ -26,7 +27,8 @@ from servers import Cluster
 from turns import command_line, take_turns, tell, tell_terms
 
 # Large starts in flight.
-ROWS = {"hang": 8, "slow": 64, "kill": 64}
+ROWS = {"hang": 8, "state": 8, "slow": 64, "kill": 64}
+HANGING = {"hang": "/", "state": "/state"}
 MB_PER_SECOND = 30
 SECONDS = 15
 KILLED_AFTER_SECONDS = 4
@@ -52,8 +54,8 @@ def run(binary: str, row: str, server: str, is_troubled: bool) -> dict:
         time.sleep(SETTLING_SECONDS)
         elected = cluster.terms()
         if is_troubled:
-            if row == "hang":
-                trouble.suffer(Trouble.HANGS, pid=cluster.pid(3))
+            if row in HANGING:
+                trouble.suffer(Trouble.HANGS, pid=cluster.pid(3), place=HANGING[row])
             else:
                 trouble.suffer(1, mb_per_second=MB_PER_SECOND)
             later(stack, SECONDS, partial(trouble.suffer, 0))

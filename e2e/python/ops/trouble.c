@@ -1,8 +1,9 @@
 /* A slow disk and a clock that is ahead: LD_PRELOAD. The file that TROUBLE names is read with
- * each sync, and has the numbers of `struct trouble`. */
+ * each sync, and has the fields of `struct trouble`. */
 #define _GNU_SOURCE
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>
@@ -12,6 +13,7 @@ struct trouble {
     long mb_per_second; /* And as long as what its thread has written takes at this pace. 0: no longer. */
     long ahead_seconds;
     long process;       /* Who is meant. 0: all. */
+    char place[32];     /* Only for files with this in their path. */
 };
 
 static const long HANG_LOOK_MS = 20;
@@ -23,16 +25,24 @@ static struct trouble look(void) {
     struct trouble none = {0}, read;
     FILE *file = fopen(getenv("TROUBLE"), "r");
     if (!file) return none;
-    int count = fscanf(file, "%ld %ld %ld %ld", &read.sync_ms, &read.mb_per_second, &read.ahead_seconds, &read.process);
+    int count = fscanf(file, "%ld %ld %ld %ld %31s", &read.sync_ms, &read.mb_per_second, &read.ahead_seconds, &read.process,
+                       read.place);
     fclose(file);
-    if (count != 4 || (read.process && read.process != getpid())) return none;
+    if (count != 5 || (read.process && read.process != getpid())) return none;
     ahead_seconds = read.ahead_seconds;
     return read;
 }
 
-static void suffer(void) {
-    struct trouble now;
-    while ((now = look()).sync_ms < 0) usleep(HANG_LOOK_MS * 1000);
+static int is_in(int file, const char *place) {
+    char link[32], path[4096] = {0};
+    snprintf(link, sizeof link, "/proc/self/fd/%d", file);
+    return readlink(link, path, sizeof path - 1) > 0 && strstr(path, place);
+}
+
+static void suffer(int file) {
+    struct trouble now = look();
+    if (!is_in(file, now.place)) return;
+    for (; now.sync_ms < 0; now = look()) usleep(HANG_LOOK_MS * 1000);
     long micros = now.sync_ms * 1000 + (now.mb_per_second ? unsynced_bytes / now.mb_per_second : 0);
     unsynced_bytes = 0;
     if (micros) usleep(micros);
@@ -44,12 +54,12 @@ ssize_t pwrite64(int file, const void *bytes, size_t count, off64_t offset) {
 }
 
 int fdatasync(int file) {
-    suffer();
+    suffer(file);
     return syscall(SYS_fdatasync, file);
 }
 
 int fsync(int file) {
-    suffer();
+    suffer(file);
     return syscall(SYS_fsync, file);
 }
 

@@ -102,8 +102,8 @@ class Trouble:
         self.environment = {"LD_PRELOAD": str(library), "TROUBLE": str(self.file)}
         self.suffer(0)
 
-    def suffer(self, sync_ms: int, *, mb_per_second: int = 0, ahead_seconds: int = 0, pid: int = 0) -> None:
-        self.file.write_text(f"{sync_ms} {mb_per_second} {ahead_seconds} {pid}\n")
+    def suffer(self, sync_ms: int, *, mb_per_second: int = 0, ahead_seconds: int = 0, pid: int = 0, place: str = "/") -> None:
+        self.file.write_text(f"{sync_ms} {mb_per_second} {ahead_seconds} {pid} {place}\n")
 
 
 class Slow(Lone):
