@@ -27,14 +27,14 @@ use crate::replicas::Replicas;
 /// In half of the timeout. Looks are counted, and not seconds: a process that was paused has not waited for its disk.
 const LOOKS: u32 = 5;
 
-/// How it is with the disk of a node that has peers.
+/// How it is with the disk of a node that has peers. The numbers are those of the metric `perpetuo_disk_stall`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Stall {
     #[default]
-    None,
+    None = 0,
     /// The others know of it, and do not count on this node. When all are overloaded, all stay.
-    Told,
-    Aside,
+    Told = 1,
+    Aside = 2,
 }
 
 pub(crate) struct StallWatch {

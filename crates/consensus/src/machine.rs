@@ -224,7 +224,7 @@ impl Machine {
             return Ok(());
         }
         let started = Instant::now();
-        self.room_waits.until_room(&*self.store.kv).await.map_err(io::Error::other)?;
+        let wait = self.room_waits.until_room(&*self.store.kv).await.map_err(io::Error::other)?;
         batch.put(keys::applied(self.store.group), self.record.to_bytes());
         if Planted::AppliedAheadOfData.is_on() {
             let mut ahead = Batch::default();
@@ -232,6 +232,7 @@ impl Machine {
             self.store.kv.write(ahead).map_err(io::Error::other)?;
         }
         self.store.kv.write(batch).map_err(io::Error::other)?;
+        drop(wait);
         metrics::RAFT_APPLY_SECONDS.record([count::kind(self.store.group)], started.elapsed());
         for (index, batch) in &observed {
             self.store.observe(*index, batch);

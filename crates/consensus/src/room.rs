@@ -1,4 +1,4 @@
-//! State machines that wait for room in the store, in the order in which they began to.
+//! State machines that wait for the store, in the order in which they began to.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -22,20 +22,20 @@ struct Numbers {
 }
 
 /// Also ends when its group does.
-struct Wait<'a> {
+pub(crate) struct Wait<'a> {
     all: &'a RoomWaits,
     number: u64,
 }
 
 impl RoomWaits {
-    pub(crate) async fn until_room(&self, kv: &dyn Kv) -> Result<(), KvError> {
-        let mut wait = None;
+    /// The wait goes on until it is dropped: who makes room itself, or writes, may hang in there as well.
+    pub(crate) async fn until_room(&self, kv: &dyn Kv) -> Result<Wait<'_>, KvError> {
+        let wait = self.begin();
         while !kv.make_room()? {
             Reached::StoreWithoutRoom.note();
-            wait.get_or_insert_with(|| self.begin());
             tokio::time::sleep(POLL).await;
         }
-        Ok(())
+        Ok(wait)
     }
 
     /// From the number of the oldest wait to that of the next one.
@@ -60,5 +60,21 @@ impl RoomWaits {
 impl Drop for Wait<'_> {
     fn drop(&mut self) {
         self.all.lock().waiting.remove(&self.number);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use storage::MemoryKv;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn who_has_room_at_once_counts_until_it_has_written() {
+        let waits = RoomWaits::default();
+        let wait = waits.until_room(&MemoryKv::new()).await.unwrap();
+        assert_eq!(waits.numbers(), 0..1);
+        drop(wait);
+        assert_eq!(waits.numbers(), 1..1);
     }
 }

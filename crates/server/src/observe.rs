@@ -28,7 +28,7 @@ use crate::admin::proto::{BusyWorkflow, GetFiguresRequest, GetFiguresResponse};
 use crate::assembly::Parts;
 use crate::lifecycle::{Lifecycle, Phase};
 use crate::{telemetry, tls};
-use health::{Check, Pulse};
+use health::{Check, Progress};
 
 const PAGES: &str = "/metrics  what this node counts and measures, for Prometheus\n\
     /livez    200 while the process can go on; anything else: restart it\n\
@@ -56,7 +56,7 @@ struct Inner {
     parts: OnceLock<Parts>,
     /// Set once it is to serve.
     life: OnceLock<Lifecycle>,
-    pulse: Pulse,
+    progress: Progress,
 }
 
 impl Observer {
@@ -69,7 +69,7 @@ impl Observer {
                 certificates,
                 parts: OnceLock::new(),
                 life: OnceLock::new(),
-                pulse: Pulse::default(),
+                progress: Progress::default(),
             }),
         }
     }
@@ -93,7 +93,7 @@ impl Observer {
             metrics::RUNTIME_DELAY.record([], wanted.elapsed());
             telemetry::tell_repeats();
             if let Some(parts) = self.inner.parts.get() {
-                self.inner.pulse.feel(&parts.wal.stats());
+                self.inner.progress.note(parts.wal.unsettled());
             }
         }
     }
@@ -180,13 +180,13 @@ impl Observer {
     }
 
     fn live(&self) -> Vec<Check> {
-        health::live(&self.inner.pulse)
+        health::live(&self.inner.progress)
     }
 
     fn ready(&self) -> Vec<Check> {
         let phase = self.inner.life.get().map_or(Phase::Starting, Lifecycle::phase);
         match self.inner.parts.get() {
-            Some(parts) => health::ready(parts, phase, &self.inner.pulse),
+            Some(parts) => health::ready(parts, phase, &self.inner.progress),
             None => health::starting(),
         }
     }

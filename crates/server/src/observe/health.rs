@@ -13,6 +13,7 @@
 //! A node without room stays ready: its workers must be able to end what they have begun.
 
 use std::fmt::Write as _;
+use std::ops::Range;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
@@ -21,7 +22,6 @@ use cluster::Stall;
 use consensus::Role;
 use http::{Response, StatusCode};
 use http_body_util::Full;
-use storage::WalStats;
 use tokio::time::Instant;
 
 use crate::assembly::Parts;
@@ -45,17 +45,17 @@ enum Verdict {
 
 /// Whether the log goes on.
 #[derive(Default)]
-pub(super) struct Pulse {
+pub(super) struct Progress {
+    /// The oldest write that is not durable, and since when it has been that.
     last: Mutex<Option<(u64, Instant)>>,
 }
 
-impl Pulse {
-    /// To be called again and again.
-    pub(super) fn feel(&self, wal: &WalStats) {
+impl Progress {
+    /// To be called again and again, with [`storage::Wal::unsettled`].
+    pub(super) fn note(&self, unsettled: Range<u64>) {
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
-        let goes_on = wal.queue_bytes == 0 || last.is_none_or(|(syncs, _)| syncs != wal.syncs);
-        if goes_on {
-            *last = Some((wal.syncs, Instant::now()));
+        if unsettled.is_empty() || last.is_none_or(|(oldest, _)| oldest != unsettled.start) {
+            *last = Some((unsettled.start, Instant::now()));
         }
     }
 
@@ -72,15 +72,15 @@ impl Pulse {
 }
 
 /// The answer itself says that tasks run.
-pub(super) fn live(pulse: &Pulse) -> Vec<Check> {
-    vec![pulse.check()]
+pub(super) fn live(progress: &Progress) -> Vec<Check> {
+    vec![progress.check()]
 }
 
 pub(super) fn starting() -> Vec<Check> {
     vec![Check { name: "started", verdict: Verdict::Bad("the node is still starting".to_owned()) }]
 }
 
-pub(super) fn ready(parts: &Parts, phase: Phase, pulse: &Pulse) -> Vec<Check> {
+pub(super) fn ready(parts: &Parts, phase: Phase, progress: &Progress) -> Vec<Check> {
     let check = |name, problem: Option<&str>| {
         let verdict = problem.map_or(Verdict::Good, |problem| Verdict::Bad(problem.to_owned()));
         Check { name, verdict }
@@ -99,7 +99,7 @@ pub(super) fn ready(parts: &Parts, phase: Phase, pulse: &Pulse) -> Vec<Check> {
         check("phase", (phase != Phase::Serving).then_some(phase.name())),
         check("metadata", (!knows_cluster).then_some("nothing is known of the cluster yet")),
         check("quorum", (!knows_leader).then_some("no leader of the metadata group is known")),
-        pulse.check(),
+        progress.check(),
         Check { name: "stall", verdict: stall },
         Check { name: "disk", verdict: disk },
     ]
@@ -140,22 +140,21 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_log_that_does_not_go_on_is_noticed() {
-        let pulse = Pulse::default();
-        let is_good = |pulse: &Pulse| is_good(&live(pulse));
-        let stats = |syncs, queue_bytes| WalStats { syncs, queue_bytes, ..WalStats::default() };
-        assert!(is_good(&pulse), "nothing is known yet");
-        pulse.feel(&stats(1, 0));
+        let progress = Progress::default();
+        let is_good = |progress: &Progress| is_good(&live(progress));
+        assert!(is_good(&progress), "nothing is known yet");
+        progress.note(1..1);
         tokio::time::advance(STUCK_AFTER * 10).await;
-        pulse.feel(&stats(1, 0));
-        assert!(is_good(&pulse), "nothing had to be written");
+        progress.note(1..1);
+        assert!(is_good(&progress), "nothing had to be written");
         tokio::time::advance(STUCK_AFTER - Duration::from_secs(1)).await;
-        pulse.feel(&stats(1, 100));
-        assert!(is_good(&pulse));
+        progress.note(1..5);
+        assert!(is_good(&progress));
         tokio::time::advance(Duration::from_secs(1)).await;
-        pulse.feel(&stats(1, 100));
-        assert!(!is_good(&pulse));
-        pulse.feel(&stats(2, 100));
-        assert!(is_good(&pulse));
+        progress.note(1..5);
+        assert!(!is_good(&progress));
+        progress.note(2..5);
+        assert!(is_good(&progress));
     }
 
     #[test]
