@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpSocket;
+use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::Instant;
 
 type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
@@ -59,9 +59,22 @@ pub trait Net: Send + Sync + 'static {
 const PORT_WAIT_MAX: Duration = Duration::from_secs(2);
 const PORT_POLL: Duration = Duration::from_millis(20);
 
-/// The machine's TCP stack, with Nagle's algorithm off.
+/// What is in the socket cannot be overtaken any more. Linux would take 4 MiB, a third of a second at 100 Mbit.
+/// What is on its way does not count, so that this is no limit on long ways.
+#[cfg(target_os = "linux")]
+const UNSENT_BYTES_MAX: u32 = 128 << 10;
+
+/// The machine's TCP stack, with Nagle's algorithm off and short queues.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct TcpNet;
+
+fn tuned(stream: TcpStream) -> io::Result<Box<dyn Io>> {
+    stream.set_nodelay(true)?;
+    // Some sandboxes do not know it.
+    #[cfg(target_os = "linux")]
+    socket2::SockRef::from(&stream).set_tcp_notsent_lowat(UNSENT_BYTES_MAX).ok();
+    Ok(Box::new(stream))
+}
 
 impl Listener for tokio::net::TcpListener {
     fn local_addr(&self) -> io::Result<SocketAddr> {
@@ -71,8 +84,7 @@ impl Listener for tokio::net::TcpListener {
     fn accept(&mut self) -> BoxFuture<'_, io::Result<Accepted>> {
         Box::pin(async {
             let (stream, address) = tokio::net::TcpListener::accept(self).await?;
-            stream.set_nodelay(true)?;
-            Ok(Accepted { io: Box::new(stream), address, certified: None })
+            Ok(Accepted { io: tuned(stream)?, address, certified: None })
         })
     }
 }
@@ -111,11 +123,7 @@ impl Net for TcpNet {
 
     fn connect(&self, address: &str) -> BoxFuture<'static, io::Result<Box<dyn Io>>> {
         let address = address.to_owned();
-        Box::pin(async move {
-            let stream = tokio::net::TcpStream::connect(address).await?;
-            stream.set_nodelay(true)?;
-            Ok(Box::new(stream) as Box<dyn Io>)
-        })
+        Box::pin(async move { tuned(TcpStream::connect(address).await?) })
     }
 }
 
@@ -133,6 +141,18 @@ mod tests {
         for _ in 0..allowed.trim().parse::<usize>().unwrap().min(500) {
             std::net::TcpStream::connect_timeout(&address, Duration::from_secs(20)).unwrap();
         }
+    }
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn little_waits_in_the_socket_of_a_line_that_is_full() {
+        let deaf = TcpSocket::new_v4().unwrap();
+        deaf.set_recv_buffer_size(16 << 10).unwrap();
+        deaf.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let deaf = deaf.listen(1).unwrap();
+        let mut io = TcpNet.connect(&deaf.local_addr().unwrap().to_string()).await.unwrap();
+        let taken = tokio::io::AsyncWriteExt::write(&mut io, &vec![0; 8 << 20]).await.unwrap();
+        assert!(taken <= 2 * UNSENT_BYTES_MAX as usize, "{taken}");
     }
 
     #[test]
