@@ -23,6 +23,7 @@ pub enum TransportError {
 
 /// Sends one encoded Raft request to a node and awaits its encoded answer. Requests to
 /// one node are delivered in the order of the calls as far as the connection lasts.
+/// It keeps the `timeout`, and need not count the time that a request waits behind large ones of this node.
 pub trait Transport: Send + Sync + 'static {
     fn call(
         &self,

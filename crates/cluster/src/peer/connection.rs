@@ -22,7 +22,7 @@ use tokio::task::yield_now;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-use super::outbox::{Outbox, Refused};
+use super::outbox::{Departure, Outbox, Refused};
 use super::serve::Served;
 use super::wire::{Decoder, FRAME_BYTES_MAX};
 use crate::Services;
@@ -32,6 +32,8 @@ const WRITE_BYTES_MAX: usize = 128 << 10;
 const READ_BYTES: usize = 64 << 10;
 /// Leaves room for the envelope around a request that is just small enough.
 const BODY_BYTES_MAX: usize = FRAME_BYTES_MAX - 1024;
+/// For so long a Raft request may wait for its turn: a full queue at some 5 Mbit a second.
+const QUEUED_MAX: Duration = Duration::from_secs(60);
 
 /// Why there is no answer.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -170,17 +172,23 @@ impl Connection {
         (result, body)
     }
 
-    /// Queues the request before it returns: two calls in a row arrive in that order.
+    /// Queues the request before it returns: two calls in a row arrive in that order. The time that it waits behind
+    /// large ones does not count, or a thin line would be filled with what is sent again.
     pub(crate) fn call_raft(
         self: &Arc<Self>,
         group: GroupId,
         request: Bytes,
         timeout: Duration,
     ) -> impl Future<Output = Result<Body, CallFailure>> + Send + 'static + use<> {
-        let deadline = Instant::now() + timeout;
+        let mut deadline = Instant::now() + timeout;
         let queued = self.queue_raft(group, request, deadline);
         async move {
-            let (guard, answer) = queued?;
+            let (guard, answer, departure) = queued?;
+            if let Some(departure) = departure
+                && timeout_at(deadline + QUEUED_MAX, departure).await.is_ok()
+            {
+                deadline = Instant::now() + timeout;
+            }
             let answer = timeout_at(deadline, answer).await;
             guard.finish();
             match answer {
@@ -196,7 +204,7 @@ impl Connection {
         group: GroupId,
         body: Bytes,
         deadline: Instant,
-    ) -> Result<(PendingGuard, oneshot::Receiver<Body>), CallFailure> {
+    ) -> Result<(PendingGuard, oneshot::Receiver<Body>, Option<Departure>), CallFailure> {
         if body.len() > BODY_BYTES_MAX {
             return Err(CallFailure::TooLarge);
         }
@@ -207,8 +215,8 @@ impl Connection {
             timeout: Some(timeout_proto(deadline)),
             body: Some(Body::Raft(RaftMessage { group, body })),
         };
-        self.outbox.push_raft(group, frame.encode_to_vec().into())?;
-        Ok((guard, answer))
+        let departure = self.outbox.push_raft(group, frame.encode_to_vec().into())?;
+        Ok((guard, answer, departure))
     }
 
     fn register(self: &Arc<Self>, cancel: Cancel) -> Result<(PendingGuard, oneshot::Receiver<Body>), CallFailure> {
@@ -332,5 +340,29 @@ fn timeout_proto(deadline: Instant) -> prost_types::Duration {
     prost_types::Duration {
         seconds: i64::try_from(timeout.as_secs()).unwrap_or(i64::MAX),
         nanos: i32::try_from(timeout.subsec_nanos()).unwrap_or_default(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::sleep;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_time_of_a_large_raft_request_begins_when_it_has_left() {
+        let second = Duration::from_secs(1);
+        let (never, large) = (1000 * second, 1 << 20);
+        for (bytes, leaves, ends) in
+            [(10, 9 * second, second), (large, 9 * second, 10 * second), (large, never, QUEUED_MAX + second)]
+        {
+            let (connection, began) = (Connection::new(NodeId(2), 1, 1), Instant::now());
+            let call = connection.call_raft(1, vec![0; bytes].into(), second);
+            let (took, ()) = tokio::join!(async { call.await.err().map(|_| began.elapsed()) }, async {
+                sleep(leaves).await;
+                connection.outbox.fill(&mut BytesMut::new(), usize::MAX);
+            });
+            assert_eq!(took, Some(ends));
+        }
     }
 }

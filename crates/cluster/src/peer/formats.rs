@@ -53,7 +53,7 @@ fn what_each_version_says_is_understood_and_still_said() {
         for (line, body) in text.lines().zip(bodies) {
             let frame = Frame { body: Some(body), ..Frame::default() };
             let mut written = BytesMut::new();
-            assert!(put_chunk(&mut written, Lane::Urgent, &mut frame.encode_to_vec().into()));
+            assert!(put_chunk(&mut written, Lane::Short, &mut frame.encode_to_vec().into()));
             assert_eq!(written.iter().map(|byte| format!("{byte:02x}")).collect::<String>(), line);
             let read = Decoder::new(FRAME_BYTES_MAX).decode(&mut written).unwrap().unwrap();
             assert_eq!(Frame::decode(read).unwrap(), frame);

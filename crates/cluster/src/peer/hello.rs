@@ -220,7 +220,7 @@ pub(crate) fn check_clock(mine: &Hello, theirs: &Hello, waited: Duration, max: D
 async fn send(io: &mut Box<dyn Io>, body: Body) -> io::Result<()> {
     let mut frame = Bytes::from(Frame { body: Some(body), ..Frame::default() }.encode_to_vec());
     let mut out = BytesMut::new();
-    while !put_chunk(&mut out, Lane::Urgent, &mut frame) {}
+    while !put_chunk(&mut out, Lane::Short, &mut frame) {}
     io.write_all(&out).await?;
     io.flush().await
 }

@@ -10,14 +10,14 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-/// The lanes, most urgent first.
+/// What goes on which is up to the sender: a reader treats them alike.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Lane {
-    /// Handshake, beats, cancels and small Raft messages.
-    Urgent = 0,
-    /// Forwarded calls and their answers.
+    /// Handshake, gossip, cancels, and small Raft messages and calls.
+    Short = 0,
+    /// Large forwarded calls and answers.
     Calls = 1,
-    /// Raft messages too big to be urgent.
+    /// Large Raft messages.
     Bulk = 2,
 }
 
@@ -114,7 +114,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    const ALL: [Lane; LANES] = [Lane::Urgent, Lane::Calls, Lane::Bulk];
+    const ALL: [Lane; LANES] = [Lane::Short, Lane::Calls, Lane::Bulk];
 
     /// Interleaves the lanes' frames as `order` says and returns the bytes.
     fn encode(mut lanes: [Vec<Bytes>; LANES], order: &[usize]) -> BytesMut {
