@@ -73,6 +73,8 @@ moments! {
     HeartbeatAheadOfDisk,
     /// A large proposal waited for those of other groups.
     ProposalHeld,
+    /// A large request waited outside of its shard.
+    RequestInLine,
     /// A shard that was held got a demand for its tasks.
     TasksDemanded,
     /// A shard found out that matching might have forgotten it.

@@ -2,6 +2,8 @@
 //!
 //! The log is shared and keeps its order. What stands in its queue holds up all that comes later: small proposals, and
 //! votes, without which nobody is elected. So large proposals stand in a line of their own before they get there.
+//!
+//! Whoever makes proposals can have one for what they are made of, so that they need not wait once they have their order.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -10,13 +12,15 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
+/// Three batches of the log, and a tenth of a second of a plain cloud disk.
+pub const ALLOWANCE_BYTES: u64 = 12 << 20;
 /// A proposal is large when no more than so many of its kind make the allowance.
 const LARGE_ONES_MAX: u64 = 256;
 /// Then a claim counts no longer, or a group that cannot commit would hold up the others.
 const LAPSES_AFTER: Duration = Duration::from_secs(1);
 
 /// Of a node.
-pub(crate) struct Allowance {
+pub struct Allowance {
     bytes_max: u64,
     claims: Mutex<Claims>,
 }
@@ -32,20 +36,21 @@ struct Claims {
 }
 
 /// Of one proposal, until it is dropped.
-pub(crate) struct Claim {
+pub struct Claim {
     of: Arc<Allowance>,
     number: u64,
     is_granted: watch::Receiver<bool>,
 }
 
 impl Allowance {
-    pub(crate) fn new(bytes_max: u64) -> Arc<Self> {
+    #[must_use]
+    pub fn new(bytes_max: u64) -> Arc<Self> {
         Arc::new(Self { bytes_max, claims: Mutex::default() })
     }
 
     /// A small proposal needs none. A large one counts for each of its copies, since each log also gets what other
     /// nodes propose.
-    pub(crate) fn claim(self: &Arc<Self>, bytes: usize, copies: impl FnOnce() -> usize) -> Option<Claim> {
+    pub fn claim(self: &Arc<Self>, bytes: usize, copies: impl FnOnce() -> usize) -> Option<Claim> {
         if (bytes as u64) < self.bytes_max / LARGE_ONES_MAX {
             return None;
         }
@@ -88,12 +93,13 @@ impl Claims {
 }
 
 impl Claim {
-    pub(crate) fn is_granted(&self) -> bool {
+    #[must_use]
+    pub fn is_granted(&self) -> bool {
         *self.is_granted.borrow()
     }
 
     /// Resolves when it is granted, or dropped.
-    pub(crate) fn decided(&self) -> impl Future<Output = ()> + use<> {
+    pub fn decided(&self) -> impl Future<Output = ()> + use<> {
         let (allowance, mut is_granted) = (Arc::clone(&self.of), self.is_granted.clone());
         async move {
             while timeout(LAPSES_AFTER / 4, is_granted.wait_for(|is_granted| *is_granted)).await.is_err() {

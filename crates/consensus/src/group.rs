@@ -153,8 +153,7 @@ impl Group {
         }
         let _awake = self.shared.sleeper.hold();
         let command = codec::encode_proposal(proposal);
-        let copies = || self.shared.store.applied.borrow().membership.nodes().count();
-        let claim = self.shared.allowance.claim(command.bytes.len(), copies);
+        let claim = self.shared.allowance.claim(command.bytes.len(), || self.copies());
         self.shared.pipeline.submit(&self.shared.raft, fence.seq, command, claim)
     }
 
@@ -319,6 +318,12 @@ impl Group {
     #[must_use]
     pub fn replicas(&self) -> BTreeSet<NodeId> {
         self.shared.store.applied.borrow().membership.nodes().map(|(id, ())| replica::node(*id)).collect()
+    }
+
+    /// How many they are.
+    #[must_use]
+    pub fn copies(&self) -> usize {
+        self.shared.store.applied.borrow().membership.nodes().count()
     }
 
     /// Whether all of them are among `nodes`.

@@ -11,6 +11,9 @@ use execution::Limits;
 pub struct Config {
     /// Requests that wait for the loop; more are refused as exhausted.
     pub inputs_max: usize,
+    /// Of the node, and not shared out: what large requests may take of all logs together until they are answered. Others
+    /// of their kind wait outside of their shards meanwhile.
+    pub allowance_bytes: u64,
     /// Requests evaluated before what they wrote is proposed.
     pub batch_inputs_max: usize,
     /// Bytes of keys and values after which a batch is proposed.
@@ -93,6 +96,7 @@ impl Default for Config {
     fn default() -> Self {
         Self {
             inputs_max: 4096,
+            allowance_bytes: consensus::ALLOWANCE_BYTES,
             batch_inputs_max: 512,
             batch_bytes_max: 1 << 20,
             pipeline_depth: 4,

@@ -12,9 +12,10 @@ use api::Error;
 use api::internal::history_request::Request;
 use api::internal::{HistoryRequest, HistoryResponse};
 use async_trait::async_trait;
-use base::{Cell, CellRange, Clock, Entropy};
+use base::{Cell, CellRange, Clock, Entropy, Reached};
 use cluster::{HistoryService, Hosted, Namespaces, Place, Router, bind};
-use consensus::Group;
+use consensus::{Allowance, Group};
+use prost::Message as _;
 use storage::Kv;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -64,6 +65,7 @@ struct Shard {
 struct Inner {
     /// By their first cell.
     shards: RwLock<Vec<Shard>>,
+    allowance: Arc<Allowance>,
     config: Config,
     router: Router,
     namespaces: Namespaces,
@@ -90,6 +92,7 @@ impl Service {
         let config = config.per_shard(hosted.shards_of_cluster());
         let inner = Inner {
             shards: RwLock::default(),
+            allowance: Allowance::new(config.allowance_bytes),
             config: config.clone(),
             router: router.clone(),
             namespaces: namespaces.clone(),
@@ -195,11 +198,18 @@ impl Handle {
     async fn ask(&self, request: Box<HistoryRequest>, queue: QueryQueue, deadline: Instant) -> Result<Answer, Error> {
         let cell = u16::try_from(request.cell).ok().and_then(Cell::new);
         let cell = cell.ok_or_else(|| Error::Internal("a request without a valid cell".into()))?;
-        let inputs = match self.link(cell, |link| link.borrow().clone())? {
+        let inputs = match self.shard(cell, |shard| shard.link.borrow().clone())? {
             Link::Leading(inputs) => inputs,
             Link::Elsewhere(hint) => return Err(Error::NotLeader { hint }),
-            Link::Waiting => Box::pin(until_leading(self.link(cell, Clone::clone)?, deadline)).await?,
+            Link::Waiting => Box::pin(until_leading(self.shard(cell, |shard| shard.link.clone())?, deadline)).await?,
         };
+        // A shard keeps its order: were a large request to wait in there, all small ones would wait behind it.
+        let copies = || self.shard(cell, |shard| shard.group.copies()).unwrap_or(1);
+        let claim = self.inner.allowance.claim(request.encoded_len(), copies);
+        if let Some(claim) = claim.as_ref().filter(|claim| !claim.is_granted()) {
+            Reached::RequestInLine.note();
+            Box::pin(within(deadline, claim.decided())).await?;
+        }
         let (reply, answer) = oneshot::channel();
         let ask = Ask { request, queue };
         match inputs.try_send(Input { ask, reply }) {
@@ -210,11 +220,11 @@ impl Handle {
         within(deadline, answer).await?.unwrap_or_else(|_| Err(error::outcome_unknown()))
     }
 
-    fn link<T>(&self, cell: Cell, look: impl FnOnce(&watch::Receiver<Link>) -> T) -> Result<T, Error> {
+    fn shard<T>(&self, cell: Cell, look: impl FnOnce(&Shard) -> T) -> Result<T, Error> {
         let shards = self.inner.shards.read().expect("no panic while held");
         let index = shards.partition_point(|shard| shard.cells.start <= cell.index());
         let shard = index.checked_sub(1).map(|index| &shards[index]).filter(|shard| shard.cells.contains(cell));
-        shard.map(|shard| look(&shard.link)).ok_or(Error::NotLeader { hint: None })
+        shard.map(look).ok_or(Error::NotLeader { hint: None })
     }
 
     /// How long a reader waits, as operators of the namespace want it.

@@ -1,13 +1,15 @@
-//! Commits that queue make proposals fewer, and no timer late.
+//! Commits that queue make proposals fewer, and no timer late. Large requests wait for each other, and small ones not for them.
 
 use std::time::Duration;
 
+use api::internal::history_request::Request;
 use base::Timestamp;
 use futures_util::future::join_all;
 use temporalio_protos::temporal::api::history::v1::history_event::Attributes;
+use temporalio_protos::temporal::api::workflowservice::v1::SignalWorkflowExecutionRequest;
 use tokio::time::{Instant, sleep};
 
-use crate::client::{QUEUE, start_timer};
+use crate::client::{QUEUE, execution, start_timer};
 use crate::world::{Life, World};
 
 const FAST: Duration = Duration::from_millis(1);
@@ -67,5 +69,31 @@ fn no_timer_waits_for_a_pause_to_end() {
         });
         let late: Vec<_> = late.collect();
         assert!(late.len() == 8 && late.iter().all(|late| *late <= 2 * FAST), "{late:?}");
+    });
+}
+
+#[test]
+fn a_small_request_passes_the_large_ones_that_wait_for_its_shard() {
+    const LARGE: usize = 64 << 10;
+    let mut world = World::new();
+    world.config.allowance_bytes = 2 * LARGE as u64;
+    world.disk.set_sync_latency(SLOW);
+    world.live(async |life| {
+        life.client.start("w").await;
+        let began = Instant::now();
+        let signal = async |(number, bytes): (usize, usize)| {
+            let request = SignalWorkflowExecutionRequest {
+                workflow_execution: Some(execution("w", "")),
+                signal_name: "s".into(),
+                request_id: number.to_string(),
+                identity: "x".repeat(bytes),
+                ..Default::default()
+            };
+            life.client.raw("w", Request::Signal(request)).await.unwrap();
+            began.elapsed()
+        };
+        let took = join_all([LARGE; 10].into_iter().chain([1]).enumerate().map(signal)).await;
+        assert!(took[..10].is_sorted() && took[9] >= 5 * SLOW, "two at a time, in their order: {took:?}");
+        assert_eq!(took[10], took[0]);
     });
 }
