@@ -295,7 +295,7 @@ impl Group {
         let Some(target) = target else {
             return Err(ProposeError::Unknown("the target of the transfer does not vote"));
         };
-        if !self.hears_from(term, target).await {
+        if !self.hears_from(term, target).await || !self.keeps_up(target).await {
             return Err(ProposeError::Unknown("the target of the transfer is not caught up"));
         }
         // Who is in a hurry to leave does not wait for a quorum that is slow.

@@ -138,15 +138,33 @@ impl Group {
             && self.is_caught_up(replica)
     }
 
+    /// Whether the replica soon has all that is in the log now. A few entries may be megabytes, or wait behind those of
+    /// other groups.
+    pub(crate) async fn keeps_up(&self, replica: ReplicaId) -> bool {
+        let mut metrics = self.shared.raft.metrics();
+        let last = metrics.borrow_watched().last_log_index;
+        let has_all = async {
+            while matched(&metrics.borrow_watched(), replica.to_raft()) < last {
+                metrics.changed().await.ok()?;
+            }
+            Some(())
+        };
+        matches!(tokio::time::timeout(self.shared.timing.lease_trusted, has_all).await, Ok(Some(())))
+    }
+
     fn is_close(&self, metrics: &RaftMetrics<TypeConfig>, id: u64) -> bool {
-        let matched = metrics.replication.as_ref().and_then(|replication| replication.get(&id).copied().flatten());
         let acked = metrics.heartbeat.as_ref().and_then(|heartbeat| heartbeat.get(&id).copied().flatten());
         let last = metrics.last_log_index.unwrap_or(0);
         let clock = &self.shared.sleeper.clock;
         let trusted = self.shared.timing.lease_trusted.min(clock.since_wake());
-        matched.is_some_and(|matched| matched.index + CAUGHT_UP_LAG_MAX >= last)
+        matched(metrics, id).is_some_and(|matched| matched + CAUGHT_UP_LAG_MAX >= last)
             && acked.is_some_and(|acked| clock.elapsed(*acked) < trusted)
     }
+}
+
+/// The last index that the leader knows to be durable at a replica.
+fn matched(metrics: &RaftMetrics<TypeConfig>, id: u64) -> Option<u64> {
+    Some((*metrics.replication.as_ref()?.get(&id)?)?.index)
 }
 
 impl crate::group::Shared {

@@ -116,3 +116,17 @@ async fn what_is_held_when_a_term_ends_is_surely_not_appended() {
     sleep(SYNC).await;
     assert_eq!(held.status().last_log_index, last);
 }
+
+/// It could not take over in time, and meanwhile nobody would lead.
+#[tokio::test(start_paused = true)]
+async fn leadership_does_not_move_to_who_lacks_little_and_will_for_long() {
+    let (cluster, (leader, term), [slow, _]) = settled().await;
+    let group = cluster.group(leader);
+    cluster.nodes[&slow].disk.set_sync_latency(SYNC);
+    group.propose(proposal(term, 2, put("key", "2"))).await.unwrap();
+    assert!(group.transfer_leader(NodeId(slow)).await.is_err());
+    group.propose(proposal(term, 3, put("key", "3"))).await.unwrap();
+    cluster.nodes[&slow].disk.set_sync_latency(Duration::ZERO);
+    sleep(2 * SYNC).await;
+    group.transfer_leader(NodeId(slow)).await.unwrap();
+}
