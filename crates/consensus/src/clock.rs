@@ -55,6 +55,10 @@ impl Clock {
         if state & STANDS == 0 { nanos(self.origin.elapsed()).saturating_sub(state) } else { state & !STANDS }
     }
 
+    pub(crate) fn stands(&self) -> bool {
+        self.state.load(Ordering::Acquire) & STANDS != 0
+    }
+
     pub(crate) fn now(&self) -> Instant {
         Instant(self.origin + Duration::from_nanos(self.shows()))
     }

@@ -22,7 +22,7 @@ use futures_util::stream::FuturesUnordered;
 use prost::Message;
 use storage::GroupId;
 use tokio::sync::{Notify, oneshot};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::codec::{self, proto};
 use crate::{RaftHandler, Transport, TransportError};
@@ -127,7 +127,11 @@ impl Gatherer {
             items.iter().map(|item| proto::gathered_request::Item { group: item.group, request: item.request.clone() });
         let kind = proto::request::Kind::Gathered(proto::GatheredRequest { items: requests.collect() });
         let request = codec::encode(&proto::Request { kind: Some(kind), ..Default::default() });
+        let began = Instant::now();
         let answer = timeout(self.timeout, self.transport.call(node, NODE, request, self.timeout)).await;
+        if !matches!(answer, Ok(Err(TransportError::Unreachable(_)))) {
+            metrics::RAFT_HEARTBEAT_SECONDS.record([], began.elapsed());
+        }
         let answers = match answer {
             Ok(Ok(answer)) => decode(answer, items.len()),
             Ok(Err(error)) => Err(error),

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::allowance::Allowance;
+use crate::allowance::{ALLOWANCE_BYTES, Allowance};
 use crate::candidacy::Candidacy;
 use crate::clock::Clock;
 use crate::copy::Pace;
@@ -43,6 +43,9 @@ use crate::{Group, RaftHandler, ReplicaId, Role, Transport, pulse, quorum};
 #[derive(Clone, Debug)]
 pub struct Config {
     pub heartbeat_interval: Duration,
+    /// A later answer to a heartbeat counts for nothing, so that a majority must be nearer than this. Less than
+    /// `election_timeout_min`.
+    pub heartbeat_timeout: Duration,
     pub election_timeout_min: Duration,
     /// Also the lease: a leader that a quorum acknowledged this recently is not deposed.
     pub election_timeout_max: Duration,
@@ -72,11 +75,11 @@ impl Default for Config {
     fn default() -> Self {
         Self {
             heartbeat_interval: Duration::from_millis(200),
+            heartbeat_timeout: Duration::from_millis(390),
             election_timeout_min: Duration::from_millis(400),
             election_timeout_max: Duration::from_millis(700),
             append_bytes_max: 1 << 20,
-            // Three batches of the log, and a tenth of a second of a plain cloud disk.
-            allowance_bytes: 12 << 20,
+            allowance_bytes: ALLOWANCE_BYTES,
             log_keep_bytes: 1 << 30,
             copy_bytes_per_second: 64 << 20,
             copy_chunk_bytes: 1 << 20,
@@ -190,7 +193,7 @@ impl Host {
         transport: Arc<dyn Transport>,
         entropy: Arc<dyn Entropy>,
     ) -> Self {
-        let gatherer = Gatherer::new(Arc::clone(&transport), config.heartbeat_interval);
+        let gatherer = Gatherer::new(Arc::clone(&transport), config.heartbeat_timeout);
         Self {
             inner: Arc::new(Inner {
                 node,
@@ -269,7 +272,7 @@ impl Host {
         self.inner.room_bytes.store(bytes, Ordering::Relaxed);
     }
 
-    /// What waits for the log, and what for room in the store. Each is numbered as it comes, and a range goes from the
+    /// What waits for the log, and what for the store. Each is numbered as it comes, and a range goes from the
     /// oldest to the next: who looks now and then can tell for how long, and the writes need no clock.
     #[must_use]
     pub fn disk_waits(&self) -> [Range<u64>; 2] {
@@ -474,9 +477,8 @@ impl Inner {
         let config = &self.config;
         openraft::Config {
             cluster_name: format!("group-{group}"),
-            heartbeat_interval: ms(config.heartbeat_interval),
-            // Entries prove the leader alive as well as heartbeats do.
-            heartbeat_min_interval: Some(ms(config.heartbeat_interval) / 2),
+            // The pulse says when one is sent. This is left to say how long it may take, and how fine the ticks are.
+            heartbeat_interval: ms(config.heartbeat_timeout),
             election_timeout_min: ms(config.election_timeout_min),
             election_timeout_max: ms(config.election_timeout_max),
             max_payload_entries: APPEND_ENTRIES_MAX,
@@ -491,7 +493,8 @@ impl Inner {
             enable_pre_vote: Some(true),
             // A restarted leader must win a new term: sequence numbers start anew with it.
             enable_leader_restore: Some(false),
-            quorum_loss_probe_interval: Some(ms(config.election_timeout_max) * 3),
+            // Or a leader whose answers were late once would keep silent until another is elected. See `quorum`.
+            quorum_loss_probe_interval: None,
             backoff: BACKOFF.to_owned(),
             ..openraft::Config::default()
         }

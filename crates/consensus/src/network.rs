@@ -6,15 +6,15 @@
 
 mod appends;
 
-use std::future::Future;
+use std::future::{Future, ready};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use base::Entropy;
 use bytes::Bytes;
-use futures_util::Stream;
 use futures_util::future::Either;
+use futures_util::{FutureExt as _, Stream};
 use openraft::RaftNetworkFactory;
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
@@ -27,6 +27,7 @@ use prost::Message;
 use storage::{GroupId, blocking};
 use tokio::time::Instant;
 
+use crate::clock::Clock;
 use crate::codec::{self, DecodeError, proto};
 use crate::copy::Pace;
 use crate::gather::Gatherer;
@@ -106,17 +107,20 @@ impl Client {
         let (node, group) = (self.target.node, self.network.group);
         let answer = match self.append_timeout {
             Some(_) => Either::Left(self.network.transport.call(node, group, request, timeout)),
+            // On a long way one heartbeat waits for the answer to another, and would wake who was just put to sleep.
+            None if Clock::current().is_some_and(|clock| clock.stands()) => {
+                Either::Left(ready(Err(TransportError::Timeout("the group sleeps".to_owned()))).boxed())
+            }
             None => Either::Right(self.network.gatherer.call(node, group, request)),
         };
         let (id, target) = (self.network.replica.to_raft(), self.target.to_raft());
         async move {
-            // The transport keeps the deadline, too; this is for one that forgets.
-            let answer = match tokio::time::timeout(timeout, answer).await {
-                Ok(Ok(answer)) => answer,
-                Ok(Err(error @ TransportError::Unreachable(_))) => {
+            let answer = match answer.await {
+                Ok(answer) => answer,
+                Err(error @ TransportError::Unreachable(_)) => {
                     return Err(RPCError::Unreachable(Unreachable::new(&error)));
                 }
-                Ok(Err(TransportError::Timeout(_))) | Err(_) => {
+                Err(TransportError::Timeout(_)) => {
                     return Err(RPCError::Timeout(Timeout { action, id, target, timeout }));
                 }
             };
@@ -231,7 +235,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
     {
         let timeout = self.append_timeout.unwrap_or(option.hard_ttl());
         let answers: BoxStream<'s, _> = Box::pin(appends::answers(self, input, timeout));
-        Box::pin(std::future::ready(Ok(answers)))
+        Box::pin(ready(Ok(answers)))
     }
 
     async fn vote(&mut self, rpc: VoteRequest<TypeConfig>, option: RPCOption) -> Rpc<VoteResponse<TypeConfig>> {

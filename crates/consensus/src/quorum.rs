@@ -2,7 +2,8 @@
 //!
 //! Mostly somebody tells an old leader of a newer term. That fails where nobody is left who knows both: a
 //! leader that is cut off while its group replaces the other replicas would lead for ever, and whoever asks its node
-//! would wait for it. Raft lets a replica vote for another one in the next term at any time, and that ends its own.
+//! would wait for it. And followers that still hear it give no vote, though the others may need just theirs.
+//! Raft lets a replica vote for another one in the next term at any time, and that ends its own.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,7 +23,7 @@ use crate::types::{Raft, Vote};
 const ROUND: Duration = Duration::from_secs(1);
 /// A leader that is still without a quorum after so many rounds gives up. Elections need one; until then a quorum that
 /// was away for a moment finds its leader again.
-const SILENT_ROUNDS: u32 = 5;
+const SILENT_ROUNDS: u32 = 2;
 
 /// The term that a replica leads, if others have to agree, and whom it could leave it to.
 fn led(replica: &Receiver) -> Option<(u64, u64)> {

@@ -4,6 +4,7 @@ mod chaos;
 mod cluster;
 mod copies;
 mod determinism;
+mod distance;
 mod founding;
 mod harness;
 mod lease;

@@ -185,7 +185,7 @@ async fn a_stale_leader_appends_nothing() {
     let last = group.status().last_log_index;
     let reply = group.propose(proposal(term, 2, put("key", "stale")));
     tokio::pin!(reply);
-    assert!(timeout(Duration::from_secs(5), &mut reply).await.is_err(), "waits while the term may still go on");
+    assert!(timeout(Duration::from_secs(1), &mut reply).await.is_err(), "waits while the term may still go on");
     assert_eq!(group.status().last_log_index, last);
     assert!(group.read_barrier(term).await.is_err());
     cluster.net.heal();
@@ -447,7 +447,7 @@ async fn a_quorum_that_was_away_for_a_moment_finds_its_leader_again() {
     let others: Vec<u64> = (1..=3).filter(|id| *id != leader).collect();
     cluster.net.isolate(leader, &others);
     cluster.net.isolate(others[0], &others[1..]);
-    tokio::time::sleep(Duration::from_secs(4)).await;
+    tokio::time::sleep(Duration::from_secs(2)).await;
     cluster.net.heal();
     // They answer, and do not ask: one that campaigns before the next heartbeat may well be elected.
     others.iter().for_each(|other| cluster.net.silence_after(*other, 0));

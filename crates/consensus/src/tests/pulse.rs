@@ -59,7 +59,7 @@ async fn heartbeats_of_all_groups_are_one_message_for_each_node() {
 
 #[tokio::test(start_paused = true)]
 async fn a_follower_without_ticks_campaigns_when_its_lease_and_its_timeout_are_over() {
-    const TICK: Duration = Duration::from_millis(41);
+    const TICK: Duration = Duration::from_millis(80);
     for phase in 0..20 {
         let mut cluster = Cluster::seeded(3, sleepless(), phase);
         for id in 1..=3 {

@@ -285,6 +285,15 @@ fn shards() -> Dashboard {
             )],
         ),
         lines(
+            "Heartbeats, p99",
+            "s",
+            "The way to other nodes and back. From 0.39 s on their answers do not count.",
+            &[(
+                "{{instance}}",
+                "histogram_quantile(0.99, sum by (le, instance) (rate(perpetuo_raft_heartbeat_seconds_bucket{job=~\"$job\"}[5m])))",
+            )],
+        ),
+        lines(
             "Entries that followers lack, p99",
             "none",
             "A follower that stays far behind has a slow disk or network.",

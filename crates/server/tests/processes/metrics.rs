@@ -39,6 +39,7 @@ const ELSEWHERE: &[&str] = &[
     "perpetuo_certificate_expiry_timestamp_seconds",
     "perpetuo_disk_shortage",
     "perpetuo_disk_stall",
+    "perpetuo_raft_heartbeat_seconds",
     "perpetuo_raft_log_lag_entries",
     "perpetuo_raft_proposals_pending",
     "perpetuo_shard_failover_seconds",
