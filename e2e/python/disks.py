@@ -11,9 +11,7 @@ It takes turns with the build BEFORE, or else with disks that are left alone. Cl
 """
 
 import contextlib
-import json
 import pathlib
-import subprocess
 import tempfile
 import threading
 import time
@@ -21,7 +19,8 @@ import types
 from functools import partial
 
 from copies import new_copy
-from loads import SETTLING_SECONDS, bench, bench_command
+from large_and_small import FIGURES, SECONDS, large_and_small
+from loads import SETTLING_SECONDS
 from ops.troubled import Trouble
 from servers import Cluster
 from turns import command_line, take_turns, tell, tell_terms
@@ -30,14 +29,7 @@ from turns import command_line, take_turns, tell, tell_terms
 ROWS = {"hang": 8, "state": 8, "slow": 64, "kill": 64}
 HANGING = {"hang": "/", "state": "/state"}
 MB_PER_SECOND = 30
-SECONDS = 15
 KILLED_AFTER_SECONDS = 4
-INPUT_BYTES = 500_000
-STARTS = ["--scenario", "start", "--leave-open", "--verify-max", "0", "--timeout", "120s", "--warmup", "0s", "--duration", f"{SECONDS}s"]
-LARGE = [*STARTS, "--input-bytes", str(INPUT_BYTES)]
-SMALL = [*STARTS, "-c", "2000", "--rate", "50"]
-NAMES = ("MB per second", "p99 ms", "p50 ms of small", "p99 ms of small")
-FIGURES = {name: lambda report, name=name: report[name] for name in NAMES}
 
 
 def later(stack: contextlib.ExitStack, seconds: float, deed: partial) -> None:
@@ -61,11 +53,7 @@ def run(binary: str, row: str, server: str, is_troubled: bool) -> dict:
             later(stack, SECONDS, partial(trouble.suffer, 0))
         if row == "kill":
             later(stack, KILLED_AFTER_SECONDS, partial(cluster.kill, 3))
-        with subprocess.Popen(bench_command(binary, asked, SMALL), stdout=subprocess.PIPE) as others:
-            large = bench(binary, asked, [*LARGE, "-c", str(ROWS[row])])["latency_ms"]
-            small = json.load(others.stdout)["latency_ms"]
-        figures = (large["count"] * INPUT_BYTES / 1e6 / SECONDS, large["p99"], small["p50"], small["p99"])
-        return dict(zip(NAMES, figures), terms=cluster.terms() - elected)
+        return dict(large_and_small(binary, asked, ROWS[row]), terms=cluster.terms() - elected)
 
 
 def main() -> None:

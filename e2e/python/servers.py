@@ -187,10 +187,16 @@ class Cluster:
                 return json.loads(done.stdout)["leader"]
         raise RuntimeError(f"no node knows the leader of {workflow_id}")
 
+    def shards(self, node_id: int) -> list[dict]:
+        """As that node sees them; none while it does not answer."""
+        argv = [self.binary, "shard", "list", "--address", self.node(node_id)["admin_address"], "--output", "json"]
+        return json.loads(subprocess.run(argv, capture_output=True).stdout or "[]")
+
     def terms(self) -> int:
         """The sum of those of all shards."""
-        argv = [self.binary, "shard", "list", "--address", self.node(1)["admin_address"], "--output", "json"]
-        return sum(shard["term"] for shard in json.loads(subprocess.run(argv, capture_output=True).stdout))
+        shards = self.shards(1)
+        assert shards, "the first node does not answer"
+        return sum(shard["term"] for shard in shards)
 
     def pid(self, node_id: int) -> int:
         return self.restarted[node_id].pid if node_id in self.restarted else self.node(node_id)["pid"]
@@ -207,10 +213,13 @@ class Cluster:
         raw = pathlib.Path(f"/proc/{self.pid(node_id)}/cmdline").read_text()
         return raw.rstrip("\0").split("\0")
 
-    def start(self, node_id: int, command: list[str]) -> None:
-        """Starts a killed node again, with the data that it had."""
+    def spawn(self, node_id: int, command: list[str]) -> None:
         with open(self.node(node_id)["log"], "ab") as log:
             self.restarted[node_id] = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+
+    def start(self, node_id: int, command: list[str]) -> None:
+        """Starts a killed node again, with the data that it had."""
+        self.spawn(node_id, command)
         wait_for_port(int(self.node(node_id)["grpc_address"].rsplit(":", 1)[1]), self.restarted[node_id])
 
     def node(self, node_id: int) -> dict:

@@ -47,6 +47,8 @@ pub(crate) enum Part {
     Payloads,
     /// Three nodes whose disks are slow, or of which one hangs.
     Disks,
+    /// Three nodes that are far apart, on thin lines, or short of CPU.
+    Networks,
     /// Ten million open workflows.
     Open,
 }
@@ -99,6 +101,11 @@ pub(crate) fn bench(parts: &[Part], pairs: u32, binary: Option<PathBuf>) -> Resu
             Part::Disks => {
                 shell::need("cc", "--version", &["gcc", "libc6-dev"])?;
                 ("disks.py", None)
+            }
+            Part::Networks => {
+                shell::need("cc", "--version", &["gcc", "libc6-dev"])?;
+                shell::need("ip", "-Version", &["iproute2"])?;
+                ("networks.py", None)
             }
             Part::Open => ("aging.py", Some("open".into())),
         };
