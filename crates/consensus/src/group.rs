@@ -310,7 +310,7 @@ impl Group {
             return Ok(());
         }
         // It sends nothing any more, so that nobody may ever tell it who leads.
-        quorum::leave(&self.shared.raft, term.0, target.to_raft()).await;
+        quorum::leave(&self.shared.raft, term.0).await;
         Err(ProposeError::Unknown("the target of the transfer did not take over"))
     }
 

@@ -3,7 +3,7 @@
 //! Mostly somebody tells an old leader of a newer term. That fails where nobody is left who knows both: a
 //! leader that is cut off while its group replaces the other replicas would lead for ever, and whoever asks its node
 //! would wait for it. And followers that still hear it give no vote, though the others may need just theirs.
-//! Raft lets a replica vote for another one in the next term at any time, and that ends its own.
+//! Raft lets a replica go on to the next term at any time, and that ends its own.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,13 +24,17 @@ const ROUND: Duration = Duration::from_secs(1);
 /// A leader that is still without a quorum after so many rounds gives up. Elections need one; until then a quorum that
 /// was away for a moment finds its leader again.
 const SILENT_ROUNDS: u32 = 2;
+/// Gets the vote of who gives up, since openraft has no term without one. A real replica that heard of such a vote would
+/// take it for its own candidacy, and go on with whatever it leads.
+const NOBODY: u64 = u64::MAX;
 
-/// The term that a replica leads, if others have to agree, and whom it could leave it to.
-fn led(replica: &Receiver) -> Option<(u64, u64)> {
+/// The term that a replica leads, if others have to agree.
+fn led(replica: &Receiver) -> Option<u64> {
     let metrics = replica.raft.server_metrics();
     let metrics = metrics.borrow_watched();
-    let other = metrics.membership_config.voter_ids().find(|voter| *voter != metrics.id)?;
-    (metrics.state == ServerState::Leader && metrics.vote.committed).then_some((metrics.vote.leader_id.term, other))
+    let has_others = metrics.membership_config.voter_ids().any(|voter| voter != metrics.id);
+    (has_others && metrics.state == ServerState::Leader && metrics.vote.committed)
+        .then_some(metrics.vote.leader_id.term)
 }
 
 impl Receiver {
@@ -52,7 +56,7 @@ pub(crate) async fn watch_over(replicas: impl Fn() -> Option<Vec<Arc<Receiver>>>
         let Some(replicas) = replicas() else { return };
         let mut still_silent = BTreeMap::new();
         for replica in replicas {
-            let Some((term, other)) = led(&replica).filter(|_| replica.sleeper.trust().is_none()) else { continue };
+            let Some(term) = led(&replica).filter(|_| replica.sleeper.trust().is_none()) else { continue };
             if replica.is_heard() {
                 continue;
             }
@@ -61,7 +65,7 @@ pub(crate) async fn watch_over(replicas: impl Fn() -> Option<Vec<Arc<Receiver>>>
             if count > SILENT_ROUNDS {
                 tracing::info!(group, term, "no quorum answers, this node leads no longer");
                 Reached::LeaderGaveUp.note();
-                leave(&replica.raft, term, other).await;
+                leave(&replica.raft, term).await;
             }
             still_silent.insert(group, (term, count));
         }
@@ -69,12 +73,12 @@ pub(crate) async fn watch_over(replicas: impl Fn() -> Option<Vec<Arc<Receiver>>>
     }
 }
 
-/// Ends the `term` that this replica leads, in favour of `other`. A quorum that answers after all prevents it.
-pub(crate) async fn leave(raft: &Raft, term: u64, other: u64) {
+/// Ends the `term` that this replica leads. A quorum that answers after all prevents it.
+pub(crate) async fn leave(raft: &Raft, term: u64) {
     let last = raft.with_raft_state(|state| state.log_ids.last().copied()).await;
     // Both calls fail only when the group has stopped.
     if let Ok(last_log_id) = last {
-        let request = VoteRequest { vote: Vote::new(term + 1, other), last_log_id, leadership_transfer: false };
+        let request = VoteRequest { vote: Vote::new(term + 1, NOBODY), last_log_id, leadership_transfer: false };
         raft.vote(request).await.ok();
     }
 }

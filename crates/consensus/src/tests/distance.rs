@@ -60,3 +60,28 @@ async fn a_leader_with_one_follower_of_four_makes_way() {
     cluster.leader_among(&[hub, one, other], term).await;
     assert!(began.elapsed() < Duration::from_secs(6), "{:?}", began.elapsed());
 }
+
+/// Asleep, the first leader has not given up. Were the vote of the second for it, it would take that for its own
+/// candidacy, and go on leading its old term.
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_slept_through_a_term_hears_that_the_next_gave_up() {
+    let mut cluster = Cluster::start(3, Config { sleep_after: Some(Duration::from_secs(2)), ..config() }).await;
+    let (first, term) = cluster.leader().await;
+    sleep(Duration::from_secs(6)).await;
+    assert!(first == 1 && cluster.group(first).status().asleep);
+    cluster.net.isolate(first, &[2, 3]);
+    let (second, next) = cluster.leader_among(&[2, 3], term).await;
+    cluster.crash(5 - second).await;
+    let mut role = cluster.group(second).role();
+    timeout(PATIENCE, role.wait_for(|role| !matches!(role, Role::Leader { .. }))).await.unwrap().unwrap();
+    assert_eq!(cluster.group(first).status().role, Role::Leader { term, ready: true });
+
+    cluster.net.heal();
+    cluster.net.silence_after(second, 0);
+    assert!(cluster.group(first).read_barrier(term).await.is_err());
+    sleep(Duration::from_millis(500)).await;
+    assert!(matches!(cluster.group(first).status().role, Role::Follower { leader: None, .. }));
+    cluster.net.heal();
+    let (third, last) = cluster.leader_among(&[first, second], next).await;
+    cluster.group(third).propose(proposal(last, 1, put("key", "1"))).await.unwrap();
+}
