@@ -22,6 +22,7 @@ mod describe;
 mod dispatch;
 mod draft;
 mod errands;
+mod events;
 mod flood;
 mod fused;
 mod gates;

@@ -41,6 +41,28 @@ pub(crate) fn some_events(history: &Bytes, skip: usize, take: usize) -> Option<B
     Some(history.slice(start..history.len() - rest.len()))
 }
 
+/// None when it is no encoded `History`.
+pub(crate) fn count_events(mut history: &[u8]) -> Option<i64> {
+    let mut count = 0;
+    while !history.is_empty() {
+        pass_event(&mut history)?;
+        count += 1;
+    }
+    Some(count)
+}
+
+/// An encoded `History` with its last event first. None when it is not one.
+pub(crate) fn reversed(history: &Bytes) -> Option<Bytes> {
+    let (mut rest, mut events) = (&history[..], Vec::new());
+    while !rest.is_empty() {
+        let event = rest;
+        pass_event(&mut rest)?;
+        events.push(&event[..event.len() - rest.len()]);
+    }
+    events.reverse();
+    Some(if events.len() == 1 { history.clone() } else { events.concat().into() })
+}
+
 fn pass_event(rest: &mut &[u8]) -> Option<()> {
     let key = decode_key(rest).ok()?;
     let bytes = usize::try_from(decode_varint(rest).ok()?).ok()?;
@@ -90,6 +112,18 @@ mod tests {
         assert_eq!(some_events(&history.slice(..history.len() - 1), 0, events.len()), None, "cut");
         let token = GetWorkflowExecutionHistoryResponse { next_page_token: vec![9], ..Default::default() };
         assert_eq!(some_events(&token.encode_to_vec().into(), 0, 1), None, "no history");
+    }
+
+    #[test]
+    fn events_are_counted_and_reversed_without_being_decoded() {
+        let all = [1, 128, i64::MAX].map(event);
+        for count in 1..=all.len() {
+            let history = encode_history(all[..count].iter());
+            assert_eq!(count_events(&history), i64::try_from(count).ok());
+            assert_eq!(reversed(&history), Some(encode_history(all[..count].iter().rev())));
+            let cut = history.slice(..history.len() - 1);
+            assert_eq!((count_events(&cut), reversed(&cut)), (None, None));
+        }
     }
 
     #[test]

@@ -204,11 +204,10 @@ impl Leader {
         if state.delete_after().is_none() {
             return Ok(Answer::message(&ChildEnd::default()));
         }
-        let end = state.next_event_id();
-        let (events, _) = self.page_back(&last, end, 1)?;
+        let closing_event = Some(self.event(&last, state.next_event_id() - 1)?);
         let child =
             WorkflowExecution { workflow_id: request.workflow_id.clone(), run_id: last.run_id.as_str().to_owned() };
-        Ok(Answer::message(&ChildEnd { child: Some(child), closing_event: events.into_iter().next() }))
+        Ok(Answer::message(&ChildEnd { child: Some(child), closing_event }))
     }
 
     /// The run that ended the chain, or will. It is loaded.

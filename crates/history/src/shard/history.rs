@@ -11,17 +11,17 @@ use api::internal::HistoryPageToken;
 use bytes::Bytes;
 use prost::Message;
 use temporalio_protos::temporal::api::enums::v1::HistoryEventFilterType;
-use temporalio_protos::temporal::api::history::v1::{History, HistoryEvent};
+use temporalio_protos::temporal::api::history::v1::HistoryEvent;
 use temporalio_protos::temporal::api::workflowservice::v1::{
     GetWorkflowExecutionHistoryRequest, GetWorkflowExecutionHistoryResponse, GetWorkflowExecutionHistoryReverseRequest,
     GetWorkflowExecutionHistoryReverseResponse,
 };
 
 use super::cache::EventBatch;
+use super::events::Page;
 use super::input::Answer;
 use super::leader::{Fault, Leader};
 use super::readers::Awaited;
-use super::reads::Page;
 use super::requests::{Caller, named};
 use crate::error;
 use crate::run::RunKey;
@@ -125,12 +125,11 @@ impl Leader {
         if end < 1 || end > next {
             return Err(error::invalid_page_token().into());
         }
-        let (events, at) = self.page_back(&run, end, self.page_events(request.maximum_page_size))?;
-        let token = (at > 1).then(|| HistoryPageToken::at(&run, 1, at).encode_to_vec());
-        Ok(Answer::message(&GetWorkflowExecutionHistoryReverseResponse {
-            history: Some(History { events }),
-            next_page_token: token.unwrap_or_default(),
-        }))
+        let page = self.page_back(&run, end, self.page_events(request.maximum_page_size))?;
+        let token = (page.next > 1).then(|| HistoryPageToken::at(&run, 1, page.next).encode_to_vec());
+        let response =
+            GetWorkflowExecutionHistoryReverseResponse { history: None, next_page_token: token.unwrap_or_default() };
+        Ok(Answer::body(wire::with_field(&response, wire::HISTORY_OF_PAGE, &page.pieces)))
     }
 
     /// The next event id, and whether the run is open.

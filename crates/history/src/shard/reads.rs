@@ -1,4 +1,4 @@
-//! From rows to runs and pages of history.
+//! From rows to runs.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -7,30 +7,18 @@ use api::Error;
 use base::Planted;
 use bytes::Bytes;
 use execution::workflow::{Command, Reply, RowKey, State};
-use prost::Message;
 use storage::Scan;
-use temporalio_protos::temporal::api::history::v1::{History, HistoryEvent};
 
-use super::cache::{Entry, EventBatch, PendingRow};
+use super::cache::{Entry, PendingRow};
 use super::draft::{Draft, StepError};
 use super::leader::{Fault, Leader};
 use super::record::is_pending;
 use crate::error;
 use crate::run::{RunKey, WorkflowKey};
-use crate::table::{current, event, key, state};
-use crate::wire;
+use crate::table::{current, state};
 
 /// Rows read at once.
 const ROWS_PER_SCAN: usize = 256;
-const EVENT_BATCHES_PER_SCAN: usize = 32;
-
-/// Events as encoded histories that can be joined.
-#[derive(Default)]
-pub(super) struct Page {
-    pub(super) pieces: Vec<Bytes>,
-    /// The first event that is not on the page.
-    pub(super) next: i64,
-}
 
 /// Of the metrics of the cache.
 const CACHE: [&str; 2] = ["mutablestate", "Load"];
@@ -179,106 +167,10 @@ impl Leader {
         }
         Ok(run)
     }
-
-    /// The events `first <= id < end` of a loaded run, as far as a page goes. Ends between
-    /// two batches, unless `first` or `end` lies within one.
-    pub(super) fn page(&self, run: &RunKey, first: i64, end: i64, events_max: usize) -> Result<Page, Fault> {
-        let bytes_max = self.context.config.history_page_bytes_max;
-        let mut page = Page { pieces: Vec::new(), next: first };
-        let (mut events, mut bytes) = (0, 0);
-        while page.next < end && events < events_max && bytes < bytes_max {
-            let batches = self.batches_from(run, page.next)?;
-            if batches.is_empty() {
-                return Err(unreadable(run, "history ends too early"));
-            }
-            for batch in batches {
-                if page.next >= end || (events > 0 && (events >= events_max || bytes >= bytes_max)) {
-                    break;
-                }
-                let (from, to) = (page.next, batch.next.min(end));
-                let piece = if batch.first == from && batch.next == to {
-                    batch.bytes
-                } else {
-                    let count = |events: i64| usize::try_from(events).ok();
-                    let (skip, take) = (count(from - batch.first), count(to - from));
-                    let events = skip.zip(take).and_then(|(skip, take)| wire::some_events(&batch.bytes, skip, take));
-                    events.ok_or_else(|| unreadable(run, "a batch of history"))?
-                };
-                events += usize::try_from(to - from).unwrap_or(0);
-                bytes += piece.len();
-                page.next = to;
-                page.pieces.push(piece);
-            }
-        }
-        Ok(page)
-    }
-
-    /// Events before `end`, newest first, as far as a page goes; and the next page's `end`.
-    pub(super) fn page_back(
-        &self,
-        run: &RunKey,
-        end: i64,
-        events_max: usize,
-    ) -> Result<(Vec<HistoryEvent>, i64), Fault> {
-        let mut events = Vec::new();
-        let mut at = end;
-        while at > 1 && events.len() < events_max {
-            let batches = self.batches_from(run, at - 1)?;
-            let batch = batches.first().ok_or_else(|| unreadable(run, "history has a gap"))?;
-            let decoded = decode(run, batch)?;
-            events.extend(decoded.into_iter().rev().filter(|event| event.event_id < at));
-            at = batch.first;
-        }
-        Ok((events, at))
-    }
-
-    /// Some batches in order, the first of which contains `event_id`.
-    pub(super) fn batches_from(&self, run: &RunKey, event_id: i64) -> Result<Vec<EventBatch>, Fault> {
-        let entry = self.cache.get(run).expect("callers load the run first");
-        let end = entry.state.as_deref().map_or(1, State::next_event_id);
-        let recent_first = entry.recent.front().map_or(end, |batch| batch.first);
-        if event_id >= recent_first {
-            let from = entry.recent.partition_point(|batch| batch.next <= event_id);
-            return Ok(entry.recent.range(from..).cloned().collect());
-        }
-        let prefix = event::prefix(run);
-        let start = self.key_of_batch_with(run, event_id)?;
-        // One more than is used: where a batch ends is where the next begins.
-        let rows =
-            self.context.kv.scan(&Scan::range(start, event::key(run, recent_first), EVENT_BATCHES_PER_SCAN + 1))?;
-        let mut firsts = Vec::with_capacity(rows.len() + 1);
-        for (key, _) in &rows {
-            firsts.push(event::first_event_id(&key[prefix.len()..]).ok_or_else(|| unreadable(run, "event key"))?);
-        }
-        if firsts.first().is_none_or(|first| *first > event_id) {
-            return Err(unreadable(run, "history has a gap"));
-        }
-        let is_cut = rows.len() > EVENT_BATCHES_PER_SCAN;
-        if !is_cut {
-            firsts.push(recent_first);
-        }
-        let batches = rows.into_iter().zip(firsts.windows(2));
-        Ok(batches.map(|((_, bytes), ids)| EventBatch { first: ids[0], next: ids[1], bytes, seq: 0 }).collect())
-    }
-
-    fn key_of_batch_with(&self, run: &RunKey, event_id: i64) -> Result<Bytes, Fault> {
-        let key = event::key(run, event_id);
-        // Most readers begin at the beginning, which need not be looked for.
-        if event_id == 1 {
-            return Ok(key.into());
-        }
-        let found = self.context.kv.scan(&Scan::range(event::prefix(run), key::after_prefix(&key), 1).reversed())?;
-        found.into_iter().next().map(|(key, _)| key).ok_or_else(|| unreadable(run, "history has a gap"))
-    }
-}
-
-pub(super) fn decode(run: &RunKey, batch: &EventBatch) -> Result<Vec<HistoryEvent>, Fault> {
-    let history = History::decode(batch.bytes.clone()).map_err(|error| unreadable(run, &error.to_string()))?;
-    Ok(history.events)
 }
 
 /// The rows of one run are damaged: its callers are told, the shard goes on.
-fn unreadable(run: &RunKey, what: &str) -> Fault {
+pub(super) fn unreadable(run: &RunKey, what: &str) -> Fault {
     tracing::error!(?run, what, "rows of an execution cannot be read");
     Error::Internal(format!("rows of an execution cannot be read: {what}")).into()
 }

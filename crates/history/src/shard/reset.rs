@@ -25,9 +25,9 @@ use temporalio_protos::temporal::api::workflowservice::v1::{
 
 use super::cache::{Entry, EventBatch};
 use super::draft::Draft;
+use super::events::decode;
 use super::input::Answer;
 use super::leader::{Fault, Leader};
-use super::reads::decode;
 use super::requests::{Caller, named};
 use crate::run::{RunKey, WorkflowKey};
 use crate::table::timer::Lane;
@@ -120,11 +120,8 @@ impl Leader {
         let mut batches = Vec::new();
         let mut next = 1;
         while next < fork {
-            for batch in self.batches_from(base, next)? {
-                if next >= fork {
-                    break;
-                }
-                let mut events = decode(base, &batch)?;
+            for batch in self.batches(base, next..fork)? {
+                let mut events = decode(base, &batch.bytes)?;
                 events.retain(|event| event.event_id < fork);
                 let mut bytes = batch.bytes;
                 if batch.next > fork {
@@ -206,8 +203,8 @@ impl Leader {
     ) -> Result<Option<HistoryEvent>, Fault> {
         let (mut next, mut last) = (first, None);
         while next < end {
-            for batch in self.batches_from(run, next)? {
-                let mut events = decode(run, &batch)?;
+            for batch in self.batches(run, next..end)? {
+                let mut events = decode(run, &batch.bytes)?;
                 events.retain(|event| event.event_id >= first);
                 next = batch.next;
                 last = events.last().cloned().or(last);

@@ -7,9 +7,9 @@ use temporalio_protos::temporal::api::common::v1::ResetOptions;
 use temporalio_protos::temporal::api::common::v1::reset_options::Target;
 use temporalio_protos::temporal::api::history::v1::history_event::Attributes;
 
+use super::events::decode;
 use super::input::Answer;
 use super::leader::{Fault, Leader};
-use super::reads::decode;
 use super::requests::{Caller, named};
 use crate::run::RunKey;
 
@@ -57,9 +57,9 @@ impl Leader {
         let end = self.state(run).next_event_id();
         let (mut next, mut scheduled) = (1, None);
         while next < end {
-            for batch in self.batches_from(run, next)? {
+            for batch in self.batches(run, next..next + 1)? {
                 next = batch.next;
-                for event in decode(run, &batch)? {
+                for event in decode(run, &batch.bytes)? {
                     match event.attributes {
                         Some(Attributes::WorkflowTaskCompletedEventAttributes(_)) => return Ok(event.event_id),
                         Some(Attributes::WorkflowTaskScheduledEventAttributes(_)) => {

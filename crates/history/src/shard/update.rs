@@ -11,9 +11,7 @@ use std::collections::BTreeMap;
 
 use api::Error;
 use execution::workflow::{Change, Command, Reply, Soft, State, UpdateEnd, UpdateStage};
-use prost::Message;
 use temporalio_protos::temporal::api::failure::v1::Failure;
-use temporalio_protos::temporal::api::history::v1::History;
 use temporalio_protos::temporal::api::history::v1::history_event::Attributes;
 use temporalio_protos::temporal::api::update::v1::{Outcome, outcome};
 use temporalio_protos::temporal::api::workflowservice::v1::{
@@ -101,10 +99,7 @@ impl Leader {
 
     /// What the event of a completed update holds.
     fn outcome(&self, run: &RunKey, event_id: i64) -> Result<Outcome, Fault> {
-        let page = self.page(run, event_id, event_id + 1, 1)?;
-        let bytes: Vec<u8> = page.pieces.concat();
-        let event = History::decode(bytes.as_slice()).ok().and_then(|history| history.events.into_iter().next());
-        match event.and_then(|event| event.attributes) {
+        match self.event(run, event_id)?.attributes {
             Some(Attributes::WorkflowExecutionUpdateCompletedEventAttributes(completed)) => {
                 Ok(completed.outcome.unwrap_or_default())
             }

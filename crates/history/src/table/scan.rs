@@ -17,6 +17,8 @@ const EMPTY_CELLS_USUAL: usize = 8;
 const CELLS_AHEAD: u16 = 8;
 /// Rows returned by one slice.
 pub(crate) const ROWS_PER_SLICE: usize = 256;
+/// It also ends with the row that brings it to so many bytes: one with a memo may have megabytes.
+const BYTES_PER_SLICE: usize = 1 << 20;
 
 pub(crate) struct CellScan {
     cells: CellRange,
@@ -78,7 +80,7 @@ impl CellScan {
         mut range: impl FnMut(Cell) -> Result<Option<(Vec<u8>, Vec<u8>)>, E>,
     ) -> Result<Pairs, E> {
         let slice_end = self.cells.end.min(self.next_cell.saturating_add(CELLS_PER_SLICE));
-        let (mut rows, mut reads) = (Pairs::new(), 0);
+        let (mut rows, mut bytes, mut reads) = (Pairs::new(), 0, 0);
         while self.next_cell < slice_end && reads < self.reads_max {
             if self.empty == self.empty_max {
                 let used = next_used(kv, self.next_cell, slice_end)?;
@@ -95,10 +97,12 @@ impl CellScan {
                 continue;
             };
             let start = Bytes::from(start).max(resumed);
-            let page = kv.scan(&Scan::range(start, end, limit))?;
+            let page = kv.scan(&Scan::range(start, end, limit).up_to_bytes(BYTES_PER_SLICE - bytes))?;
+            bytes += page.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>();
             reads += 1;
             self.empty = if page.is_empty() { self.empty + 1 } else { 0 };
-            let last = page.last().filter(|_| page.len() == limit).map(|(key, _)| behind(key));
+            let last =
+                page.last().filter(|_| page.len() == limit || bytes >= BYTES_PER_SLICE).map(|(key, _)| behind(key));
             rows.extend(page);
             if last.is_some() {
                 self.start = last;
@@ -184,6 +188,19 @@ mod tests {
         fn checkpoint(&self) -> Result<(), KvError> {
             self.kv.checkpoint()
         }
+    }
+
+    #[test]
+    fn a_slice_has_few_rows_when_they_are_large() {
+        let (kv, mut batch) = (MemoryKv::new(), Batch::default());
+        let keys: Vec<_> = (0..8).map(|number| Bytes::from(vec![0, number / 4, number])).collect();
+        keys.iter().for_each(|key| batch.put(key.clone(), vec![0; BYTES_PER_SLICE / 3]));
+        kv.write(batch).unwrap();
+        let mut scan = CellScan::new(CellRange { start: 0, end: 2 });
+        for expected in keys.chunks(3) {
+            assert!(scan.slice(&kv, range).unwrap().iter().map(|(key, _)| key).eq(expected));
+        }
+        assert!(scan.is_done());
     }
 
     #[test]

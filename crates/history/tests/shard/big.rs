@@ -29,7 +29,9 @@ pub(crate) struct Counts {
     pub(crate) written_bytes: AtomicUsize,
     pub(crate) current_reads: AtomicUsize,
     pub(crate) state_reads: AtomicUsize,
-    event_reads: AtomicUsize,
+    pub(crate) event_reads: AtomicUsize,
+    /// Of the values that scans have given.
+    pub(crate) scanned_bytes: AtomicUsize,
     pub(crate) timer_reads: AtomicUsize,
     pub(crate) pending_reads: AtomicUsize,
     /// Set by a test: the store has no room.
@@ -78,7 +80,9 @@ impl Kv for CountingKv {
         if let std::ops::Bound::Included(key) | std::ops::Bound::Excluded(key) = &scan.start {
             self.note_read(key);
         }
-        self.inner.scan(scan)
+        let pairs = self.inner.scan(scan)?;
+        self.counts.scanned_bytes.fetch_add(pairs.iter().map(|(_, value)| value.len()).sum(), Ordering::Relaxed);
+        Ok(pairs)
     }
 
     fn read_ahead(&self, (Ahead::Row(key) | Ahead::From(key)): Ahead<'_>) {

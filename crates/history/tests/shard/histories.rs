@@ -1,8 +1,11 @@
 //! Reading history.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use api::Error;
+use api::internal::history_request::Request as Asked;
+use prost::Message as _;
 use temporalio_protos::temporal::api::enums::v1::{EventType as E, HistoryEventFilterType};
 use temporalio_protos::temporal::api::history::v1::HistoryEvent;
 use temporalio_protos::temporal::api::workflowservice::v1 as wf;
@@ -13,45 +16,55 @@ use crate::world::World;
 
 type Request = wf::GetWorkflowExecutionHistoryRequest;
 
-/// All events, `size` at a time.
-async fn paged(client: &Client, size: i32) -> Vec<HistoryEvent> {
-    let mut events = Vec::new();
+/// All pages, with `size` events or more.
+async fn pages(client: &Client, size: i32) -> Vec<Vec<HistoryEvent>> {
+    let mut pages = Vec::new();
     let mut token = Vec::new();
     loop {
         let request = Request { maximum_page_size: size, next_page_token: token, ..Default::default() };
         let page = client.history_page("w", request).await.unwrap();
-        events.extend(page.history.unwrap().events);
+        pages.push(page.history.unwrap().events);
         token = page.next_page_token;
         if token.is_empty() {
-            return events;
+            return pages;
         }
     }
 }
 
 /// The same from the end.
-async fn paged_back(client: &Client, size: i32) -> Vec<HistoryEvent> {
-    let mut events = Vec::new();
+async fn pages_back(client: &Client, size: i32) -> Vec<Vec<HistoryEvent>> {
+    let mut pages = Vec::new();
     let mut token = Vec::new();
     loop {
-        let request = wf::GetWorkflowExecutionHistoryReverseRequest {
-            execution: Some(execution("w", "")),
-            maximum_page_size: size,
-            next_page_token: token,
-            ..Default::default()
-        };
-        let request = api::internal::history_request::Request::GetHistoryReverse(request);
-        let page: wf::GetWorkflowExecutionHistoryReverseResponse = client.call("w", request).await.unwrap();
-        events.extend(page.history.unwrap().events);
+        let page: wf::GetWorkflowExecutionHistoryReverseResponse = client.call("w", back(size, token)).await.unwrap();
+        pages.push(page.history.unwrap().events);
         token = page.next_page_token;
         if token.is_empty() {
-            return events;
+            return pages;
         }
+    }
+}
+
+fn back(size: i32, token: Vec<u8>) -> Asked {
+    Asked::GetHistoryReverse(wf::GetWorkflowExecutionHistoryReverseRequest {
+        execution: Some(execution("w", "")),
+        maximum_page_size: size,
+        next_page_token: token,
+        ..Default::default()
+    })
+}
+
+/// Starts a run with so many signals, each a batch of its own.
+async fn signalled(client: &Client, count: usize, bytes: usize) {
+    client.start("w").await;
+    for _ in 0..count {
+        client.signal("w", &"s".repeat(bytes)).await.unwrap();
     }
 }
 
 #[test]
 fn pages_of_every_size_join_to_the_same_history() {
-    for cached in [0, 1 << 20] {
+    for cached in [0, 2 << 10, 1 << 20] {
         let mut world = World::new();
         world.config.cache_history_bytes_max = cached;
         world.live(async |life| {
@@ -67,17 +80,43 @@ fn pages_of_every_size_join_to_the_same_history() {
             types(&all);
             assert!(all.len() > 100);
             for size in [1, 2, 3, 7, 50, 1000] {
-                assert_eq!(paged(client, size).await, all, "{size}");
-                let mut back = paged_back(client, size).await;
+                assert_eq!(pages(client, size).await.concat(), all, "{size}");
+                let mut back = pages_back(client, size).await.concat();
                 back.reverse();
                 assert_eq!(back, all, "{size}");
             }
         });
         // Read from the store alone.
         world.live(async |life| {
-            let all = paged(&life.client, 4).await;
+            let all = pages(&life.client, 4).await.concat();
             types(&all);
             assert!(all.len() > 100);
+        });
+    }
+}
+
+#[test]
+fn pages_end_by_their_bytes_and_read_little_more_than_they_show() {
+    const PAGE_BYTES: usize = 32 << 10;
+    // By their events, and by their bytes.
+    for (count, bytes, pages_expected) in [(400, 1, 5), (40, 10_000, 10)] {
+        let mut world = World::new();
+        (world.config.history_page_bytes_max, world.config.verify_rows) = (PAGE_BYTES, false);
+        world.live(async |life| signalled(&life.client, count, bytes).await);
+        world.live(async |life| {
+            life.client.describe("w").await.unwrap();
+            tokio::time::sleep(Duration::from_secs(5)).await;
+            for is_back in [false, true] {
+                world.counts.event_reads.store(0, Ordering::Relaxed);
+                world.counts.scanned_bytes.store(0, Ordering::Relaxed);
+                let all = if is_back { pages_back(&life.client, 100).await } else { pages(&life.client, 100).await };
+                let shown: usize = all.iter().flatten().map(HistoryEvent::encoded_len).sum();
+                let scans = world.counts.event_reads.load(Ordering::Relaxed);
+                let scanned = world.counts.scanned_bytes.load(Ordering::Relaxed);
+                let told = format!("{count}, {is_back}: {} pages, {scans} scans, {scanned} of {shown}", all.len());
+                assert!(all.concat().len() == count + 2 && all.len().abs_diff(pages_expected) <= 1, "{told}");
+                assert!(scans <= all.len() + 1 && scanned <= shown + shown / 10, "{told}");
+            }
         });
     }
 }
