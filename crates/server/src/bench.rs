@@ -88,7 +88,10 @@ struct Args {
     /// How many workflows `visibility` makes before it looks for some of them, or `histories` chooses from.
     #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u64).range(1..))]
     workflows: u64,
-    /// Bytes that each workflow is started with, beside its number.
+    /// `histories` reads from the end, as the Web UI does.
+    #[arg(long)]
+    newest_first: bool,
+    /// Bytes that each workflow is started or signalled with, beside its number.
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u32).range(0..=1_000_000))]
     input_bytes: u32,
     /// Load before anything is measured.
@@ -220,7 +223,9 @@ impl Args {
             Scenario::Signals => Plan::Signals,
             Scenario::Calls => Plan::Calls(Call::Greet),
             Scenario::Drain => Plan::Calls(Call::Drain),
-            Scenario::Histories => Plan::Calls(Call::History(self.workflows)),
+            Scenario::Histories => {
+                Plan::Calls(Call::History { workflows: self.workflows, newest_first: self.newest_first })
+            }
             Scenario::Start | Scenario::Visibility | Scenario::LongHistory => Plan::Nothing,
         }
     }

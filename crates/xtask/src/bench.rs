@@ -43,6 +43,8 @@ pub(crate) enum Part {
     Queues,
     /// Thousands of connections or large messages at once.
     Crowds,
+    /// Long or large histories, read from either end.
+    Pages,
     /// Inputs of a megabyte, as fast as they are taken.
     Payloads,
     /// Three nodes whose disks are slow, or of which one hangs.
@@ -97,6 +99,7 @@ pub(crate) fn bench(parts: &[Part], pairs: u32, binary: Option<PathBuf>) -> Resu
             Part::Backlog => ("aging.py", Some("backlog".into())),
             Part::Queues => ("queues.py", None),
             Part::Crowds => ("crowds.py", None),
+            Part::Pages => ("pages.py", None),
             Part::Payloads => ("payloads.py", None),
             Part::Disks => {
                 shell::need("cc", "--version", &["gcc", "libc6-dev"])?;

@@ -1,7 +1,7 @@
 //! What every scenario asks of a workflow, by its number.
 
 use base::{Entropy as _, SystemEntropy};
-use temporalio_protos::temporal::api::common::v1::WorkflowType;
+use temporalio_protos::temporal::api::common::v1::{Payloads, WorkflowType};
 use temporalio_protos::temporal::api::workflowservice::v1::{
     PollWorkflowTaskQueueRequest, PollWorkflowTaskQueueResponse, RespondWorkflowTaskCompletedRequest,
     RespondWorkflowTaskCompletedResponse, SignalWorkflowExecutionRequest, SignalWorkflowExecutionResponse,
@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use tonic::{Code, Status};
 
 use super::remote::Remote;
-use super::scenario::{complete, normal_queue, payloads};
+use super::scenario::{complete, normal_queue};
 
 impl Remote {
     /// Starts it as `request` says, which names neither the workflow nor its queue.
@@ -35,13 +35,18 @@ impl Remote {
         Ok(())
     }
 
-    /// Sends it a signal that carries `value`.
-    pub(super) async fn signal(&self, number: u64, name: &str, value: i64, deadline: Instant) -> Result<(), Status> {
+    pub(super) async fn signal(
+        &self,
+        number: u64,
+        name: &str,
+        input: Payloads,
+        deadline: Instant,
+    ) -> Result<(), Status> {
         let request = SignalWorkflowExecutionRequest {
             namespace: self.namespace.clone(),
             workflow_execution: Some(self.execution(number)),
             signal_name: name.to_owned(),
-            input: Some(payloads(value)),
+            input: Some(input),
             identity: self.identity(),
             request_id: SystemEntropy.uuid(),
             ..Default::default()
@@ -75,9 +80,13 @@ impl Remote {
     }
 
     /// Reads the history of one with a number below `workflows`.
-    pub(super) async fn read_any(&self, workflows: u64, deadline: Instant) -> Result<(), Status> {
+    pub(super) async fn read_any(&self, workflows: u64, newest_first: bool, deadline: Instant) -> Result<(), Status> {
         let execution = self.execution(SystemEntropy.next_u64() % workflows);
-        let events = self.history(&execution, Vec::new(), deadline).await?;
+        let events = if newest_first {
+            self.history_from_the_end(&execution, deadline).await?
+        } else {
+            self.history(&execution, Vec::new(), deadline).await?
+        };
         if events.is_empty() || (1..).zip(&events).any(|(id, event)| event.event_id != id) {
             return Err(Status::data_loss(format!("the history of {} has a gap", execution.workflow_id)));
         }

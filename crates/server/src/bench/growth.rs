@@ -24,7 +24,7 @@ use super::Args;
 use super::process::Usage;
 use super::remote::Remote;
 use super::report::{percentiles, row};
-use super::scenario::{SIGNAL_ADD, command, normal_queue, sticky_queue};
+use super::scenario::{SIGNAL_ADD, command, normal_queue, payloads, sticky_queue};
 use crate::output;
 
 /// Events. Servers end a workflow that has 51,200 of them.
@@ -137,7 +137,7 @@ impl<'a> Workflow<'a> {
     }
 
     async fn signal(&self) -> anyhow::Result<()> {
-        Ok(self.remote.signal(0, SIGNAL_ADD, 1, self.deadline()).await?)
+        Ok(self.remote.signal(0, SIGNAL_ADD, payloads(1), self.deadline()).await?)
     }
 
     /// Takes the task that waits. It is in the normal queue when nobody has asked in the sticky one of late.

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use temporalio_protos::temporal::api::common::v1::Payload;
+use temporalio_protos::temporal::api::common::v1::{Payload, Payloads};
 use temporalio_protos::temporal::api::enums::v1::HistoryEventFilterType;
 use temporalio_protos::temporal::api::history::v1::history_event::Attributes as Event;
 use temporalio_protos::temporal::api::workflowservice::v1::{
@@ -42,7 +42,7 @@ pub(super) struct Load {
 
 /// What each workflow is started with.
 pub(super) struct Starts {
-    /// Goes with its input.
+    /// Goes with its input, and with that of its signals.
     pub(super) ballast: Option<Payload>,
     pub(super) delay: Option<Duration>,
 }
@@ -94,7 +94,9 @@ impl Load {
             Plan::Nothing => self.start(ticket.number, deadline).await,
             Plan::Calls(Call::Greet) => self.remote.greet(deadline).await,
             Plan::Calls(Call::Drain) => self.remote.complete_next(ticket.number, deadline).await,
-            Plan::Calls(Call::History(workflows)) => self.remote.read_any(workflows, deadline).await,
+            Plan::Calls(Call::History { workflows, newest_first }) => {
+                self.remote.read_any(workflows, newest_first, deadline).await
+            }
             Plan::Activities { .. } | Plan::Timer { .. } => self.round_trip(ticket.number, deadline).await,
         };
         match done {
@@ -144,9 +146,14 @@ impl Load {
         if self.plan == Plan::Signals { self.targets.workflow_of(number) } else { number }
     }
 
-    pub(super) async fn start(&self, workflow: u64, deadline: Instant) -> Result<(), Status> {
-        let mut input = payloads(seed(workflow));
+    pub(super) fn input(&self, number: i64) -> Payloads {
+        let mut input = payloads(number);
         input.payloads.extend(self.starts.ballast.clone());
+        input
+    }
+
+    pub(super) async fn start(&self, workflow: u64, deadline: Instant) -> Result<(), Status> {
+        let input = self.input(seed(workflow));
         let workflow_start_delay = self.starts.delay.and_then(|delay| delay.try_into().ok());
         let request = StartWorkflowExecutionRequest { input: Some(input), workflow_start_delay, ..Default::default() };
         self.remote.start(workflow, request, deadline).await

@@ -16,7 +16,7 @@ const STARTERS: &[Scenario] = &[Activities, OneAtATime, Signals, Soak, Start, Ti
 const WORKERS: &[Scenario] = &[Activities, OneAtATime, Signals, Soak, Timers];
 
 /// Which scenarios heed an option. All heed those that are not named here.
-const HEEDED: [(&str, &[Scenario]); 19] = [
+const HEEDED: [(&str, &[Scenario]); 20] = [
     ("concurrency", TIMED),
     ("rate", LOADS),
     ("activities", &[Activities, OneAtATime, Soak]),
@@ -24,6 +24,7 @@ const HEEDED: [(&str, &[Scenario]); 19] = [
     ("signals_per_workflow", &[Signals]),
     ("signalled_at_once", &[Signals]),
     ("workflows", &[Histories, Visibility]),
+    ("newest_first", &[Histories]),
     ("input_bytes", STARTERS),
     ("warmup", LOADS),
     ("duration", TIMED),

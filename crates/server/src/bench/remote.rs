@@ -11,7 +11,8 @@ use temporalio_protos::temporal::api::common::v1::WorkflowExecution;
 use temporalio_protos::temporal::api::history::v1::HistoryEvent;
 use temporalio_protos::temporal::api::workflowservice::v1::{
     GetSystemInfoRequest, GetSystemInfoResponse, GetWorkflowExecutionHistoryRequest,
-    GetWorkflowExecutionHistoryResponse,
+    GetWorkflowExecutionHistoryResponse, GetWorkflowExecutionHistoryReverseRequest,
+    GetWorkflowExecutionHistoryReverseResponse,
 };
 use tokio::time::Instant;
 use tonic::{Code, Status};
@@ -202,6 +203,31 @@ impl Remote {
             events.extend(page.history.unwrap_or_default().events);
             token = page.next_page_token;
             if token.is_empty() {
+                return Ok(events);
+            }
+        }
+    }
+
+    /// All events, oldest first, by pages that go back.
+    pub(super) async fn history_from_the_end(
+        &self,
+        execution: &WorkflowExecution,
+        deadline: Instant,
+    ) -> Result<Vec<HistoryEvent>, Status> {
+        let (mut events, mut token) = (Vec::new(), Vec::new());
+        loop {
+            let request = GetWorkflowExecutionHistoryReverseRequest {
+                namespace: self.namespace.clone(),
+                execution: Some(execution.clone()),
+                next_page_token: token,
+                ..Default::default()
+            };
+            let page: GetWorkflowExecutionHistoryReverseResponse =
+                self.persist("GetWorkflowExecutionHistoryReverse", request, deadline).await?;
+            events.extend(page.history.unwrap_or_default().events);
+            token = page.next_page_token;
+            if token.is_empty() {
+                events.reverse();
                 return Ok(events);
             }
         }

@@ -78,7 +78,10 @@ pub(super) enum Call {
     Greet,
     Drain,
     /// Of one of so many workflows.
-    History(u64),
+    History {
+        workflows: u64,
+        newest_first: bool,
+    },
 }
 
 /// One timer of a workflow, on the server's clock.

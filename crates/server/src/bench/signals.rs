@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use super::load::Load;
-use super::scenario::{SIGNAL_ADD, SIGNAL_FINISH};
+use super::scenario::{SIGNAL_ADD, SIGNAL_FINISH, payloads};
 
 /// A workflow that is signalled.
 #[derive(Default)]
@@ -60,7 +60,7 @@ impl Load {
         target.started.get_or_try_init(|| self.start(workflow, deadline)).await?;
         // Not from zero: a lost first signal must show.
         let value = i64::try_from(number).unwrap_or(i64::MAX).saturating_add(1);
-        self.remote.signal(workflow, SIGNAL_ADD, value, deadline).await?;
+        self.remote.signal(workflow, SIGNAL_ADD, self.input(value), deadline).await?;
         target.sum.fetch_add(value, Ordering::Relaxed);
         Ok(())
     }
@@ -69,7 +69,7 @@ impl Load {
     pub(super) async fn finish_targets(&self) {
         for (workflow, target) in self.targets.all() {
             let deadline = Instant::now() + self.timeout;
-            let ended = match self.remote.signal(workflow, SIGNAL_FINISH, 0, deadline).await {
+            let ended = match self.remote.signal(workflow, SIGNAL_FINISH, payloads(0), deadline).await {
                 Ok(()) => self.result(workflow, deadline).await,
                 Err(status) => Err(status),
             };
