@@ -75,6 +75,8 @@ moments! {
     ProposalHeld,
     /// A large request waited outside of its shard.
     RequestInLine,
+    /// A reader waited for room for its large answer.
+    ReaderInLine,
     /// A shard that was held got a demand for its tasks.
     TasksDemanded,
     /// A shard found out that matching might have forgotten it.

@@ -4,6 +4,7 @@
 //! votes, without which nobody is elected. So large proposals stand in a line of their own before they get there.
 //!
 //! Whoever makes proposals can have one for what they are made of, so that they need not wait once they have their order.
+//! Other large things can have one on terms of their own.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -16,13 +17,23 @@ use tokio::time::{Instant, timeout};
 pub const ALLOWANCE_BYTES: u64 = 12 << 20;
 /// A proposal is large when no more than so many of its kind make the allowance.
 const LARGE_ONES_MAX: u64 = 256;
-/// Then a claim counts no longer, or a group that cannot commit would hold up the others.
+/// A proposal that takes longer is of a group that cannot commit.
 const LAPSES_AFTER: Duration = Duration::from_secs(1);
 
 /// Of a node.
 pub struct Allowance {
-    bytes_max: u64,
+    terms: Terms,
     claims: Mutex<Claims>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Terms {
+    /// Claims are granted while less is.
+    pub bytes_max: u64,
+    /// What is smaller needs none.
+    pub large_bytes_min: u64,
+    /// From its grant until a claim counts no longer, so that those who are stuck do not hold up the others.
+    pub lapses_after: Duration,
 }
 
 /// By number, which is by age.
@@ -35,7 +46,7 @@ struct Claims {
     granted_bytes: u64,
 }
 
-/// Of one proposal, until it is dropped.
+/// Of one large thing, until it is dropped.
 pub struct Claim {
     of: Arc<Allowance>,
     number: u64,
@@ -44,14 +55,20 @@ pub struct Claim {
 
 impl Allowance {
     #[must_use]
-    pub fn new(bytes_max: u64) -> Arc<Self> {
-        Arc::new(Self { bytes_max, claims: Mutex::default() })
+    pub fn new(terms: Terms) -> Arc<Self> {
+        Arc::new(Self { terms, claims: Mutex::default() })
     }
 
-    /// A small proposal needs none. A large one counts for each of its copies, since each log also gets what other
+    /// For what goes into the log.
+    #[must_use]
+    pub fn of_log(bytes_max: u64) -> Arc<Self> {
+        Self::new(Terms { bytes_max, large_bytes_min: bytes_max / LARGE_ONES_MAX, lapses_after: LAPSES_AFTER })
+    }
+
+    /// What is small needs none. A large proposal counts for each of its copies, since each log also gets what other
     /// nodes propose.
     pub fn claim(self: &Arc<Self>, bytes: usize, copies: impl FnOnce() -> usize) -> Option<Claim> {
-        if (bytes as u64) < self.bytes_max / LARGE_ONES_MAX {
+        if (bytes as u64) < self.terms.large_bytes_min {
             return None;
         }
         let (bytes, (grant, is_granted)) = ((bytes * copies().max(1)) as u64, watch::channel(false));
@@ -59,7 +76,7 @@ impl Allowance {
         claims.last += 1;
         let number = claims.last;
         claims.line.insert(number, (bytes, grant));
-        claims.grant(self.bytes_max);
+        claims.grant(self.terms);
         Some(Claim { of: Arc::clone(self), number, is_granted })
     }
 
@@ -70,10 +87,10 @@ impl Allowance {
 
 impl Claims {
     /// Its own size is not held against a claim.
-    fn grant(&mut self, bytes_max: u64) {
+    fn grant(&mut self, Terms { bytes_max, lapses_after, .. }: Terms) {
         let now = Instant::now();
         while let Some((&oldest, &(_, since))) = self.granted.first_key_value()
-            && now >= since + LAPSES_AFTER
+            && now >= since + lapses_after
         {
             self.remove(oldest);
         }
@@ -102,8 +119,11 @@ impl Claim {
     pub fn decided(&self) -> impl Future<Output = ()> + use<> {
         let (allowance, mut is_granted) = (Arc::clone(&self.of), self.is_granted.clone());
         async move {
-            while timeout(LAPSES_AFTER / 4, is_granted.wait_for(|is_granted| *is_granted)).await.is_err() {
-                allowance.lock().grant(allowance.bytes_max);
+            while timeout(allowance.terms.lapses_after / 4, is_granted.wait_for(|is_granted| *is_granted))
+                .await
+                .is_err()
+            {
+                allowance.lock().grant(allowance.terms);
             }
         }
     }
@@ -113,7 +133,7 @@ impl Drop for Claim {
     fn drop(&mut self) {
         let mut claims = self.of.lock();
         claims.remove(self.number);
-        claims.grant(self.of.bytes_max);
+        claims.grant(self.of.terms);
     }
 }
 
@@ -123,7 +143,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn claims_are_granted_in_turn_and_lapse() {
-        let (allowance, began) = (Allowance::new(1024), Instant::now());
+        let (allowance, began) = (Allowance::of_log(1024), Instant::now());
         assert!(allowance.claim(3, || 3).is_none());
         let [first, huge, given_up, next, last] =
             [4, 5000, 400, 340, 400].map(|bytes| allowance.claim(bytes, || 3).unwrap());

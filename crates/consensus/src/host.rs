@@ -200,7 +200,7 @@ impl Host {
                 gatherer,
                 pace: Pace::new(config.copy_bytes_per_second),
                 windows: Arc::default(),
-                allowance: Allowance::new(config.allowance_bytes),
+                allowance: Allowance::of_log(config.allowance_bytes),
                 room_waits: Arc::default(),
                 config,
                 wal,

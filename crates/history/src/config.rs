@@ -14,6 +14,8 @@ pub struct Config {
     /// Of the node, and not shared out: what large requests may take of all logs together until they are answered. Others
     /// of their kind wait outside of their shards meanwhile.
     pub allowance_bytes: u64,
+    /// Of the node, and not shared out: large answers of reads that have not left it yet. Further readers wait.
+    pub answers_bytes_max: usize,
     /// Requests evaluated before what they wrote is proposed.
     pub batch_inputs_max: usize,
     /// Bytes of keys and values after which a batch is proposed.
@@ -97,6 +99,7 @@ impl Default for Config {
         Self {
             inputs_max: 4096,
             allowance_bytes: consensus::ALLOWANCE_BYTES,
+            answers_bytes_max: 256 << 20,
             batch_inputs_max: 512,
             batch_bytes_max: 1 << 20,
             pipeline_depth: 4,
@@ -172,6 +175,7 @@ impl Config {
     pub fn validate(&self) -> Result<(), ConfigError> {
         let counts = [
             ("inputs_max", self.inputs_max),
+            ("answers_bytes_max", self.answers_bytes_max),
             ("batch_inputs_max", self.batch_inputs_max),
             ("batch_bytes_max", self.batch_bytes_max),
             ("pipeline_depth", self.pipeline_depth),

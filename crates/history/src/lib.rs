@@ -15,6 +15,7 @@
 //! **Invariant:** nothing that is not committed is ever shown; everything in memory can be
 //! rebuilt from the rows, and is, whenever the term changes.
 
+mod answers;
 mod config;
 mod errand;
 mod error;

@@ -23,7 +23,8 @@ use tokio::task::{JoinError, JoinSet};
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-use crate::shard::{self, Answer, Ask, Budget, Context, Gates, Input, Link, QueryQueue};
+use crate::answers::{self, AnswerRoom};
+use crate::shard::{self, Answer, Ask, Attempt, Budget, Context, Gates, Input, Link};
 use crate::{Config, ConfigError, error};
 
 /// How long a request waits for a leader that is about to be ready, before the router asks
@@ -48,6 +49,7 @@ struct Common {
     config: Config,
     budget: Arc<Budget>,
     gates: Arc<Gates>,
+    answers: AnswerRoom,
     kv: Arc<dyn Kv>,
     router: Router,
     namespaces: Namespaces,
@@ -92,12 +94,13 @@ impl Service {
         let config = config.per_shard(hosted.shards_of_cluster());
         let inner = Inner {
             shards: RwLock::default(),
-            allowance: Allowance::new(config.allowance_bytes),
+            allowance: Allowance::of_log(config.allowance_bytes),
             config: config.clone(),
             router: router.clone(),
             namespaces: namespaces.clone(),
         };
-        let common = Common { config, budget, gates, kv, router, namespaces, clock, entropy };
+        let answers = AnswerRoom::new(config.answers_bytes_max);
+        let common = Common { config, budget, gates, answers, kv, router, namespaces, clock, entropy };
         let (stop, handle) = (CancellationToken::new(), Handle { inner: Arc::new(inner) });
         let mut service = Self { hosted, common, new: Vec::new(), stop, handle };
         service.follow();
@@ -145,7 +148,7 @@ impl Service {
             if shards.iter().any(|known| known.group.is(&group)) {
                 continue;
             }
-            let Common { config, budget, gates, kv, router, namespaces, clock, entropy } = &self.common;
+            let Common { config, budget, gates, answers, kv, router, namespaces, clock, entropy } = &self.common;
             let context = Context {
                 shard,
                 cells,
@@ -153,6 +156,7 @@ impl Service {
                 config: config.clone(),
                 budget: Arc::clone(budget),
                 gates: Arc::clone(gates),
+                answers: answers.clone(),
                 kv: Arc::clone(kv),
                 router: router.clone(),
                 namespaces: namespaces.clone(),
@@ -183,11 +187,14 @@ impl HistoryService for Handle {
         // The future of every call would have room for the largest kind, were these not boxed.
         let answer = match &request.request {
             Some(Request::GetHistory(_)) => self.read_history(request, deadline).await,
+            Some(Request::GetHistoryReverse(_) | Request::Describe(_)) => {
+                self.read(&request, deadline).await.and_then(response)
+            }
             Some(Request::Query(_)) => Box::pin(self.query(request, deadline)).await,
             Some(Request::Update(_) | Request::PollUpdate(_) | Request::UpdateWithStart(_)) => {
                 Box::pin(self.update(request, deadline)).await
             }
-            _ => self.ask(request, QueryQueue::StickyFirst, deadline).await.and_then(response),
+            _ => self.ask(request, Attempt::First, deadline).await.and_then(response),
         };
         if is_repeatable { answer.map_err(error::ask_the_next_leader) } else { answer }
     }
@@ -195,7 +202,7 @@ impl HistoryService for Handle {
 
 impl Handle {
     /// Puts the request before the loop of its shard.
-    async fn ask(&self, request: Box<HistoryRequest>, queue: QueryQueue, deadline: Instant) -> Result<Answer, Error> {
+    async fn ask(&self, request: Box<HistoryRequest>, attempt: Attempt, deadline: Instant) -> Result<Answer, Error> {
         let cell = u16::try_from(request.cell).ok().and_then(Cell::new);
         let cell = cell.ok_or_else(|| Error::Internal("a request without a valid cell".into()))?;
         let inputs = match self.shard(cell, |shard| shard.link.borrow().clone())? {
@@ -211,13 +218,26 @@ impl Handle {
             Box::pin(within(deadline, claim.decided())).await?;
         }
         let (reply, answer) = oneshot::channel();
-        let ask = Ask { request, queue };
+        let ask = Ask { request, attempt };
         match inputs.try_send(Input { ask, reply }) {
             Ok(()) => {}
             Err(TrySendError::Full(_)) => return Err(error::shard_busy()),
             Err(TrySendError::Closed(_)) => return Err(Error::NotLeader { hint: None }),
         }
         within(deadline, answer).await?.unwrap_or_else(|_| Err(error::outcome_unknown()))
+    }
+
+    /// The same for a read, whose answer may have to wait for room.
+    async fn read(&self, request: &HistoryRequest, deadline: Instant) -> Result<Answer, Error> {
+        let ask = |attempt| self.ask(Box::new(request.clone()), attempt, deadline);
+        let answer = ask(Attempt::First).await?;
+        let Answer::WaitForRoom(claim) = answer else { return Ok(answer) };
+        Reached::ReaderInLine.note();
+        Box::pin(async {
+            within(deadline, claim.decided()).await?;
+            Ok(answers::holding(ask(Attempt::WithRoom).await?, claim))
+        })
+        .await
     }
 
     fn shard<T>(&self, cell: Cell, look: impl FnOnce(&Shard) -> T) -> Result<T, Error> {
@@ -246,7 +266,7 @@ impl Handle {
         let patience = if request.at_once { Duration::ZERO } else { self.long_poll(&request.namespace) };
         let give_up = margin.min(now + patience);
         loop {
-            let answer = self.ask(request.clone(), QueryQueue::StickyFirst, deadline).await?;
+            let answer = self.read(&request, deadline).await?;
             let Answer::WaitForEvents { run, next_event_id, wake } = answer else { return response(answer) };
             let body = match timeout_at(give_up, wake).await {
                 Ok(Ok(page)) => page,
@@ -279,9 +299,11 @@ async fn until_leading(mut link: watch::Receiver<Link>, deadline: Instant) -> Re
 fn response(answer: Answer) -> Result<HistoryResponse, Error> {
     match answer {
         Answer::Response(response) => Ok(response),
-        Answer::WaitForEvents { .. } | Answer::Update(_) | Answer::QueryBuffered { .. } | Answer::QueryNow(_) => {
-            Err(Error::Internal("an answer of the wrong kind".into()))
-        }
+        Answer::WaitForEvents { .. }
+        | Answer::WaitForRoom(_)
+        | Answer::Update(_)
+        | Answer::QueryBuffered { .. }
+        | Answer::QueryNow(_) => Err(Error::Internal("an answer of the wrong kind".into())),
     }
 }
 

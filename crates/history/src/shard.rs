@@ -67,10 +67,11 @@ pub(crate) use cache::Budget;
 use cache::Cache;
 pub(crate) use gates::Gates;
 pub(crate) use history::empty_page;
-pub(crate) use input::{Answer, Ask, Input, Progress, QueryDispatch, QueryOutcome, QueryQueue, UpdateWait};
+pub(crate) use input::{Answer, Ask, Attempt, Input, Progress, QueryDispatch, QueryOutcome, UpdateWait};
 use leader::{Ended, Leader, Stop};
 
 use crate::Config;
+use crate::answers::AnswerRoom;
 
 /// A leader that cannot propose is asked to stand for a new term after this long.
 const STUCK_TERM: Duration = Duration::from_secs(2);
@@ -85,6 +86,7 @@ pub(crate) struct Context {
     pub(crate) config: Config,
     pub(crate) budget: Arc<Budget>,
     pub(crate) gates: Arc<Gates>,
+    pub(crate) answers: AnswerRoom,
     pub(crate) kv: Arc<dyn Kv>,
     pub(crate) router: Router,
     pub(crate) namespaces: Namespaces,

@@ -396,8 +396,12 @@ fn is_local(address: &str) -> bool {
     host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
 }
 
+fn in_flight_bytes(settings: &Settings) -> usize {
+    Some(settings.count("limits.in-flight-size")).filter(|bytes| *bytes > 0).unwrap_or_else(memory::part)
+}
+
 fn history(settings: &Settings) -> history::Config {
-    let mut history = history::Config::default();
+    let mut history = history::Config { answers_bytes_max: in_flight_bytes(settings), ..history::Config::default() };
     history.limits.blob_bytes_max = settings.count("limits.blob-size-error");
     history.limits.memo_bytes_max = settings.count("limits.memo-size-error");
     history.limits.history_events_max =
@@ -411,14 +415,13 @@ fn frontend(settings: &Settings) -> frontend::Config {
     let address = |pattern| frontend::CallbackAddress { pattern, allow_insecure };
     let mut frontend = frontend::Config {
         connections_max: settings.count("limits.connections"),
+        in_flight_bytes_max: in_flight_bytes(settings),
         shutdown_grace: settings.duration("drain.timeout"),
         slow_call: settings.duration("telemetry.slow-call"),
         archive_new_namespaces: settings.boolean("archive.new-namespaces"),
         callback_addresses: settings.list("callbacks.addresses").into_iter().map(address).collect(),
         ..frontend::Config::default()
     };
-    let in_flight = Some(settings.count("limits.in-flight-size")).filter(|bytes| *bytes > 0);
-    frontend.in_flight_bytes_max = in_flight.unwrap_or_else(memory::part);
     frontend.limits.blob_bytes_max = settings.count("limits.blob-size-error");
     frontend.limits.memo_bytes_max = settings.count("limits.memo-size-error");
     frontend

@@ -194,6 +194,10 @@ fn configure(options: &mut Options, seed: u64) {
     if seed % 7 == 2 {
         options.history.allowance_bytes = 1 << 10;
     }
+    // All answers of reads are large, and a node has one at a time.
+    if seed % 7 == 4 {
+        options.history.answers_bytes_max = 1;
+    }
     // Each timer is a flood, and errands wait for each other.
     if seed % 4 == 1 {
         (options.history.timers_per_turn_max, options.history.errand_places) = (1, 1);

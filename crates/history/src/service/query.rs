@@ -25,7 +25,7 @@ use tokio::time::Instant;
 
 use super::{Handle, response, within};
 use crate::error;
-use crate::shard::{Answer, QueryDispatch, QueryOutcome, QueryQueue};
+use crate::shard::{Answer, Attempt, QueryDispatch, QueryOutcome};
 
 /// How often a query may be sent back to the start: a run that is always busy keeps it in
 /// its buffer, so this is only reached when tasks come and go very fast.
@@ -40,9 +40,9 @@ impl Handle {
         deadline: Instant,
     ) -> Result<HistoryResponse, Error> {
         let mut request = request;
-        let mut queue = QueryQueue::StickyFirst;
+        let mut attempt = Attempt::First;
         for _ in 0..TRIES_MAX {
-            match self.ask(request.clone(), queue, deadline).await? {
+            match self.ask(request.clone(), attempt, deadline).await? {
                 Answer::QueryBuffered { run_id, outcome } => {
                     bind::to_run(&mut request, &run_id);
                     // The term may end while the query waits; then it is asked anew elsewhere.
@@ -72,9 +72,9 @@ impl Handle {
                                 QueryResultType::Unspecified => {}
                             }
                         }
-                        Ok(_) if is_sticky => queue = QueryQueue::NormalOnly,
+                        Ok(_) if is_sticky => attempt = Attempt::WithoutSticky,
                         Err(Error::DeadlineExceeded) if is_sticky && Instant::now() < deadline => {
-                            queue = QueryQueue::NormalOnly;
+                            attempt = Attempt::WithoutSticky;
                         }
                         Ok(_) => return Err(error::no_poller()),
                         Err(error) => return Err(error),

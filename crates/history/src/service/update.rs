@@ -26,7 +26,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::{Handle, response};
 use crate::error;
-use crate::shard::{Answer, Progress, QueryQueue, UpdateWait};
+use crate::shard::{Answer, Attempt, Progress, UpdateWait};
 
 /// How often a request may be made anew: each time that a workflow task failed.
 const TRIES_MAX: usize = 20;
@@ -60,7 +60,7 @@ impl Handle {
         let give_up = Instant::now() + patience;
         let mut closings = 0;
         for _ in 0..TRIES_MAX {
-            let answer = self.ask(request.clone(), QueryQueue::StickyFirst, deadline).await?;
+            let answer = self.ask(request.clone(), Attempt::First, deadline).await?;
             let Answer::Update(wait) = answer else { return response(answer) };
             let UpdateWait { run_id, now, next, start } = *wait;
             if asked.kind == Kind::Poll {

@@ -4,6 +4,7 @@ use api::Error;
 use api::internal::{HistoryRequest, HistoryResponse, PartitionKey};
 use base::{ShardId, Term};
 use bytes::Bytes;
+use consensus::Claim;
 use temporalio_protos::temporal::api::query::v1::WorkflowQueryResult;
 use temporalio_protos::temporal::api::update::v1::Outcome;
 use temporalio_protos::temporal::api::workflowservice::v1::StartWorkflowExecutionResponse;
@@ -22,8 +23,7 @@ pub(crate) struct Input {
 
 pub(crate) struct Ask {
     pub(crate) request: Box<HistoryRequest>,
-    /// Only queries look at it.
-    pub(crate) queue: QueryQueue,
+    pub(crate) attempt: Attempt,
 }
 
 impl Ask {
@@ -36,11 +36,14 @@ impl Ask {
     }
 }
 
+/// Why a request is put before its shard once more, where that matters.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum QueryQueue {
-    StickyFirst,
-    /// The sticky queue has no worker: forget it.
-    NormalOnly,
+pub(crate) enum Attempt {
+    First,
+    /// A query has found no worker in the sticky queue: forget that.
+    WithoutSticky,
+    /// A reader has waited for room, and has it.
+    WithRoom,
 }
 
 /// What the asking task does next.
@@ -52,6 +55,8 @@ pub(crate) enum Answer {
         next_event_id: i64,
         wake: oneshot::Receiver<Bytes>,
     },
+    /// The answer of a read is large, and too many others are under way.
+    WaitForRoom(Claim),
     /// The update is on its way.
     Update(Box<UpdateWait>),
     /// The query rides on the next workflow task.

@@ -23,7 +23,7 @@ use temporalio_protos::temporal::api::workflowservice::v1::{
 use tokio::sync::oneshot;
 
 use super::history::PageToken as _;
-use super::input::{Answer, QueryDispatch, QueryOutcome, QueryQueue};
+use super::input::{Answer, Attempt, QueryDispatch, QueryOutcome};
 use super::leader::{Fault, Leader};
 use super::requests::{Caller, named};
 use crate::error;
@@ -45,7 +45,7 @@ impl Leader {
         &mut self,
         caller: &Caller,
         request: QueryWorkflowRequest,
-        queue: QueryQueue,
+        attempt: Attempt,
     ) -> Result<Answer, Fault> {
         let condition = request.query_reject_condition();
         let execution = named(request.execution)?;
@@ -78,10 +78,10 @@ impl Leader {
         if has_task {
             return self.buffer_query(&run, query);
         }
-        if queue == QueryQueue::NormalOnly && is_open && state.query_queues().0.is_some() {
+        if attempt == Attempt::WithoutSticky && is_open && state.query_queues().0.is_some() {
             self.command(&run, Command::ClearSticky)?;
         }
-        self.query_now(&run, query, queue)
+        self.query_now(&run, query, attempt)
     }
 
     fn buffer_query(&mut self, run: &RunKey, query: WorkflowQuery) -> Result<Answer, Fault> {
@@ -99,10 +99,10 @@ impl Leader {
     /// The query as a task of its own, with the history that the worker needs for it: the whole, or nothing. A worker
     /// that still holds the workflow answers from what it has; given newer events, an SDK would take them for a
     /// workflow task's, and refuse them.
-    fn query_now(&mut self, run: &RunKey, query: WorkflowQuery, queue: QueryQueue) -> Result<Answer, Fault> {
+    fn query_now(&mut self, run: &RunKey, query: WorkflowQuery, attempt: Attempt) -> Result<Answer, Fault> {
         let state = self.state(run);
         let (sticky, normal) = state.query_queues();
-        let sticky = sticky.filter(|_| queue == QueryQueue::StickyFirst);
+        let sticky = sticky.filter(|_| attempt == Attempt::First);
         let end = state.next_event_id();
         let mut task = PollWorkflowTaskQueueResponse {
             workflow_execution: Some(state.execution()),

@@ -6,7 +6,7 @@ use api::internal::HistoryRequest;
 use api::internal::history_request::Request;
 use temporalio_protos::temporal::api::common::v1::WorkflowExecution;
 
-use super::input::{Answer, Ask};
+use super::input::{Answer, Ask, Attempt};
 use super::leader::{Fault, Leader};
 use crate::error;
 use crate::run::WorkflowKey;
@@ -48,7 +48,7 @@ fn begins(request: &Request) -> bool {
 
 impl Leader {
     pub(super) fn answer(&mut self, ask: Ask) -> Result<Answer, Fault> {
-        let Ask { request, queue } = ask;
+        let Ask { request, attempt } = ask;
         let HistoryRequest { namespace_id, namespace, request, written_events_only, can_bind, .. } = *request;
         let caller = Caller { namespace_id, namespace, written_events_only, can_bind };
         let request = request.ok_or_else(|| error::malformed("Request"))?;
@@ -62,10 +62,12 @@ impl Leader {
             Request::RequestCancel(request) => self.request_cancel(&caller, request),
             Request::Terminate(request) => self.terminate(&caller, request),
             Request::ResetSticky(request) => self.reset_sticky(&caller, request),
-            Request::Describe(request) => self.describe(&caller, request),
-            Request::GetHistory(request) => self.get_history(&caller, &request),
-            Request::GetHistoryReverse(request) => self.get_history_reverse(&caller, request),
-            Request::Query(request) => self.query(&caller, request, queue),
+            Request::Describe(request) => self.describe(&caller, request).map(|read| self.in_room(read, attempt)),
+            Request::GetHistory(request) => self.get_history(&caller, &request).map(|read| self.in_room(read, attempt)),
+            Request::GetHistoryReverse(request) => {
+                self.get_history_reverse(&caller, request).map(|read| self.in_room(read, attempt))
+            }
+            Request::Query(request) => self.query(&caller, request, attempt),
             Request::Update(request) => self.update(&caller, request),
             Request::PollUpdate(request) => self.poll_update(&caller, &request),
             Request::UpdateWithStart(request) => self.update_with_start(&caller, *request),
@@ -110,5 +112,9 @@ impl Leader {
             Request::ResetTo(request) => self.reset_to(&caller, request),
             Request::IsReclaimed(_) => self.is_reclaimed(&caller),
         }
+    }
+
+    fn in_room(&self, read: Answer, attempt: Attempt) -> Answer {
+        if attempt == Attempt::WithRoom { read } else { self.context.answers.admit(read) }
     }
 }

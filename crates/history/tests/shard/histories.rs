@@ -1,5 +1,6 @@
 //! Reading history.
 
+use std::pin::pin;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -9,7 +10,7 @@ use prost::Message as _;
 use temporalio_protos::temporal::api::enums::v1::{EventType as E, HistoryEventFilterType};
 use temporalio_protos::temporal::api::history::v1::HistoryEvent;
 use temporalio_protos::temporal::api::workflowservice::v1 as wf;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use crate::client::{Client, QUEUE, complete_workflow, execution, types};
 use crate::world::World;
@@ -119,6 +120,33 @@ fn pages_end_by_their_bytes_and_read_little_more_than_they_show() {
             }
         });
     }
+}
+
+#[test]
+fn readers_wait_while_too_many_large_answers_are_kept() {
+    let mut world = World::new();
+    world.config.answers_bytes_max = 150_000;
+    world.live(async |life| {
+        let client = &life.client;
+        signalled(client, 1, 100_000).await;
+        client.start("small").await;
+        let forward = Asked::GetHistory(Request { execution: Some(execution("w", "")), ..Default::default() });
+        let read = async |request: &Asked| client.raw("w", request.clone()).await.unwrap().body;
+        for request in [forward, back(0, Vec::new())] {
+            let (first, second) = (read(&request).await, read(&request).await);
+            let mut third = pin!(read(&request));
+            assert!(timeout(Duration::from_secs(5), &mut third).await.is_err());
+            let began = Instant::now();
+            client.events_of_run("small", "").await;
+            drop(first);
+            let third = third.await;
+            assert!(third == second && began.elapsed() < Duration::from_secs(1));
+
+            // It counts like the others, until the oldest has lapsed.
+            assert!(read(&request).await == third);
+            assert!((4..8).contains(&began.elapsed().as_secs()), "{:?}", began.elapsed());
+        }
+    });
 }
 
 #[test]

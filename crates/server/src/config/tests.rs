@@ -64,6 +64,7 @@ fn each_limit_reaches_its_crate() {
     settings.text(Path::new("limits.toml"), text);
     let Config { options, .. } = Config::of(settings, Profile::Cluster).expect("valid");
     assert_eq!((options.frontend.connections_max, options.frontend.in_flight_bytes_max), (7, 9 << 20));
+    assert_eq!(options.history.answers_bytes_max, 9 << 20);
     assert_eq!((options.frontend.limits.blob_bytes_max, options.history.limits.blob_bytes_max), (1024, 1024));
     assert_eq!((options.frontend.limits.memo_bytes_max, options.history.limits.memo_bytes_max), (2000, 2000));
     assert_eq!(options.history.limits.history_events_max, 100);
