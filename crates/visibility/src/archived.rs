@@ -10,6 +10,7 @@ use temporalio_protos::temporal::api::workflowservice::v1::ListArchivedWorkflowE
 use tokio::time::{Duration, Instant};
 
 use crate::document::Document;
+use crate::list::PAGE_BYTES_MAX;
 use crate::query::Query;
 use crate::service::shown;
 
@@ -42,7 +43,7 @@ pub(crate) async fn list(
         after = archive::place_of(u64::try_from(latest.max(0)).unwrap_or(u64::MAX));
     }
     let size = usize::try_from(asked.page_size).unwrap_or(usize::MAX).max(1);
-    let mut executions = Vec::new();
+    let (mut executions, mut bytes) = (Vec::new(), 0);
     loop {
         let found = archive.list_closed(namespace_id, &after, READ).await.map_err(unavailable)?;
         if found.is_empty() {
@@ -56,8 +57,9 @@ pub(crate) async fn list(
             }
             after = closed.place;
             if query.filter.matches(&document) {
+                bytes += document.info.encoded_len();
                 executions.push(shown(document.info, custom));
-                if executions.len() >= size {
+                if executions.len() >= size || bytes >= PAGE_BYTES_MAX {
                     return Ok(response(executions, after));
                 }
             }

@@ -13,6 +13,10 @@ use crate::document::{Document, status_name};
 use crate::query::Query;
 use crate::value::Value;
 
+/// A page ends with the execution that brings it to so many bytes: a memo alone may have megabytes. Half of what can
+/// travel between nodes at once.
+pub(crate) const PAGE_BYTES_MAX: usize = 8 << 20;
+
 /// Where an execution stands in a list.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Place {
@@ -38,6 +42,8 @@ pub(crate) struct Ranking<'a, T> {
     best: Vec<(Place, T)>,
     /// Where the last one stood when there were enough: nothing behind it belongs on the page.
     last: Option<Place>,
+    /// There is a next page, however few this one has.
+    is_cut: bool,
 }
 
 impl Page<'_> {
@@ -52,7 +58,7 @@ impl<'a, T> Ranking<'a, T> {
     pub(crate) fn new(query: &'a Query, size: usize, token: &[u8]) -> Result<Self, BadToken> {
         let after =
             if token.is_empty() { None } else { Some(Place::decode(token, query.order_by.len()).ok_or(BadToken)?) };
-        Ok(Self { query, size, after, best: Vec::new(), last: None })
+        Ok(Self { query, size, after, best: Vec::new(), last: None, is_cut: false })
     }
 
     /// Behind which the page begins.
@@ -87,6 +93,29 @@ impl<'a, T> Ranking<'a, T> {
         }
     }
 
+    /// The page goes no further than `place`, behind which there is more.
+    pub(crate) fn cut_behind(&mut self, place: &Place) {
+        if self.last.as_ref().is_none_or(|last| self.order(place, last).is_lt()) {
+            let mut best = std::mem::take(&mut self.best);
+            best.retain(|(other, _)| self.order(other, place).is_le());
+            (self.best, self.last) = (best, Some(place.clone()));
+        }
+        self.is_cut = true;
+    }
+
+    /// Nor further than to the one that brings it to [`PAGE_BYTES_MAX`].
+    pub(crate) fn cut_by(&mut self, bytes_of: impl Fn(&T) -> usize) {
+        self.settle();
+        let mut bytes = 0;
+        let last = self.best.iter().position(|(_, item)| {
+            bytes += bytes_of(item);
+            bytes >= PAGE_BYTES_MAX
+        });
+        if let Some(last) = last.filter(|last| last + 1 < self.best.len()) {
+            self.cut_behind(&self.best[last].0.clone());
+        }
+    }
+
     /// The first ones, at most [`Ranking::room`].
     pub(crate) fn first(mut self) -> Vec<(Place, T)> {
         self.settle();
@@ -96,7 +125,7 @@ impl<'a, T> Ranking<'a, T> {
     /// The page, and the token of the next one, if there is more.
     pub(crate) fn finish(mut self) -> (Vec<T>, Vec<u8>) {
         self.settle();
-        let has_more = self.best.len() > self.size;
+        let has_more = self.is_cut || self.best.len() > self.size;
         self.best.truncate(self.size);
         let token = match self.best.last() {
             Some((place, _)) if has_more => place.encode(),

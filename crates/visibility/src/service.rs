@@ -28,7 +28,7 @@ use tokio::time::{Instant, sleep};
 use crate::archived;
 use crate::document::Document;
 use crate::index::{Found, Index, ShelfError, View};
-use crate::list::{BadToken, Counts, Page, Place, Ranking};
+use crate::list::{BadToken, Counts, Page, Ranking};
 use crate::query::Query;
 use crate::rows::{Rows, Run};
 use crate::share::Share;
@@ -53,6 +53,7 @@ struct Asked {
     query: Query,
     ask: Ask,
     cells: Vec<CellRange>,
+    may_cut: bool,
     deadline: Instant,
 }
 
@@ -128,11 +129,10 @@ impl Service {
     async fn found(&self, asked: &Asked) -> Result<Share, Error> {
         let view = self.index.view(&asked.namespace_id);
         if let Ask::List(list) = &asked.ask {
-            let listed = match view {
-                Some(view) => self.listed(asked, list, &view).await?,
-                None => self.listed_slowly(asked, list).await?,
+            return match view {
+                Some(view) => self.listed(asked, list, &view).await,
+                None => self.listed_slowly(asked, list).await,
             };
-            return Ok(Share { listed, ..Share::default() });
         }
         let mut counts = Counts::new(&asked.query);
         match view {
@@ -148,7 +148,7 @@ impl Service {
         Ok(Share::counted(counts))
     }
 
-    async fn listed(&self, asked: &Asked, list: &ListExecutions, view: &View) -> Result<Listed, Error> {
+    async fn listed(&self, asked: &Asked, list: &ListExecutions, view: &View) -> Result<Share, Error> {
         let mut page: Ranking<'_, Found> = asked.page(list)?;
         for piece in 0..view.pieces() {
             let listed = view.list(piece, &asked.query, &asked.cells, &mut page);
@@ -162,7 +162,7 @@ impl Service {
             let document = info.map(|info| Document { info }).filter(|document| asked.query.filter.matches(document));
             Ok((place, document.map(|document| document.info)))
         });
-        listed.collect()
+        Share::listed(listed, asked.may_cut)
     }
 
     /// Asked again, there is an answer without the index.
@@ -171,10 +171,10 @@ impl Service {
         error.into()
     }
 
-    async fn listed_slowly(&self, asked: &Asked, list: &ListExecutions) -> Result<Listed, Error> {
+    async fn listed_slowly(&self, asked: &Asked, list: &ListExecutions) -> Result<Share, Error> {
         let mut page: Page<'_> = asked.page(list)?;
         self.each(asked, |document| page.offer(document)).await?;
-        Ok(page.first().into_iter().map(|(place, document)| (place, Some(document.info))).collect())
+        Share::listed(page.first().into_iter().map(|(place, document)| Ok((place, Some(document.info)))), asked.may_cut)
     }
 
     /// Looks at every row of the namespace.
@@ -197,13 +197,11 @@ impl Service {
     }
 }
 
-type Listed = Vec<(Place, Option<WorkflowExecutionInfo>)>;
-
 impl Asked {
     /// The same, put to another node.
     fn request(&self, whole: &VisibilityRequest) -> VisibilityRequest {
         let cells = self.cells.iter().map(|cells| Cells { start: cells.start.into(), end: cells.end.into() });
-        VisibilityRequest { cells: cells.collect(), ..whole.clone() }
+        VisibilityRequest { cells: cells.collect(), may_cut: true, ..whole.clone() }
     }
 
     fn page<T>(&self, list: &ListExecutions) -> Result<Ranking<'_, T>, Error> {
@@ -225,9 +223,14 @@ impl Asked {
     fn response(&self, shares: Vec<Share>, custom: &CustomAttributes) -> Result<Vec<u8>, Error> {
         if let Ask::List(list) = &self.ask {
             let mut page = self.page(list)?;
-            for (place, info) in shares.into_iter().flat_map(|share| share.listed) {
-                page.put(place, || info);
+            for Share { listed, is_cut, .. } in shares {
+                // What the others have behind that place may stand behind what this one has left out.
+                if is_cut && let Some((last, _)) = listed.last() {
+                    page.cut_behind(last);
+                }
+                listed.into_iter().for_each(|(place, info)| page.put(place, || info));
             }
+            page.cut_by(|info| info.as_ref().map_or(0, Message::encoded_len));
             let (executions, next_page_token) = page.finish();
             let executions = executions.into_iter().flatten().map(|info| shown(info, custom)).collect();
             return Ok(ListWorkflowExecutionsResponse { executions, next_page_token }.encode_to_vec());
@@ -265,7 +268,8 @@ impl VisibilityService for Service {
         }
         let is_whole = request.cells.is_empty();
         let cells = if is_whole { vec![CellRange { start: 0, end: CELLS }] } else { ranges(&request.cells) };
-        let asked = Asked { namespace_id: request.namespace_id.clone(), query, ask, cells, deadline };
+        let may_cut = is_whole || request.may_cut;
+        let asked = Asked { namespace_id: request.namespace_id.clone(), query, ask, cells, may_cut, deadline };
         if is_whole {
             let shares = self.shares(&asked, &request).await?;
             let body = asked.response(shares, &custom)?.into();
@@ -301,5 +305,59 @@ fn keyword(name: &str) -> Payload {
         metadata: metadata.into_iter().map(|(key, value)| (key.to_owned(), value.into())).collect(),
         data: serde_json::Value::from(name).to_string().into(),
         ..Payload::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use temporalio_protos::temporal::api::common::v1::WorkflowExecution;
+
+    use super::*;
+    use crate::list::{PAGE_BYTES_MAX, Place};
+
+    /// The pages of a list, by the numbers of their executions. `nodes` says who has which, and its size in eighths of a page.
+    fn pages(nodes: &[&[(i64, usize)]], page_size: u32, may_cut: bool) -> Vec<Vec<i64>> {
+        let (mut pages, mut next_page_token) = (Vec::new(), bytes::Bytes::new());
+        loop {
+            let list = ListExecutions { page_size, next_page_token };
+            let (query, ask, deadline) = (Query::all(), Ask::List(list.clone()), Instant::now());
+            let asked = Asked { namespace_id: String::new(), query, ask, cells: Vec::new(), may_cut, deadline };
+            let share = |rows: &&[(i64, usize)]| {
+                let mut page = asked.page(&list).expect("a token");
+                for &(number, eighths) in *rows {
+                    let info = WorkflowExecutionInfo {
+                        execution: Some(WorkflowExecution { run_id: number.to_string(), ..Default::default() }),
+                        start_time: Some(prost_types::Timestamp { seconds: 100 - number, nanos: 0 }),
+                        history_length: number,
+                        task_queue: "q".repeat(eighths * PAGE_BYTES_MAX / 8),
+                        ..Default::default()
+                    };
+                    let document = Document { info };
+                    page.put(Place::of(&document, &asked.query), || Some(document.info));
+                }
+                let share = Share::listed(page.first().into_iter().map(Ok), may_cut).expect("nothing is read");
+                Share::decode(share.encode(), &asked.query).expect("a share")
+            };
+            let body = asked.response(nodes.iter().map(share).collect(), &CustomAttributes::default());
+            let page = ListWorkflowExecutionsResponse::decode(&body.expect("a page")[..]).expect("a page");
+            pages.push(page.executions.iter().map(|info| info.history_length).collect());
+            next_page_token = page.next_page_token.into();
+            if next_page_token.is_empty() {
+                return pages;
+            }
+        }
+    }
+
+    #[test]
+    fn pages_end_by_their_bytes_and_leave_nothing_out() {
+        let (large, small): (&[_], &[_]) = (&[(1, 4), (3, 4), (4, 4), (7, 4)], &[(2, 0), (5, 0), (6, 0), (8, 0)]);
+        for may_cut in [false, true] {
+            for nodes in [[large, small], [small, large]] {
+                assert_eq!(pages(&nodes, 100, may_cut), [&[1, 2, 3][..], &[4, 5, 6, 7], &[8]]);
+                assert_eq!(pages(&nodes, 2, may_cut), [[1, 2], [3, 4], [5, 6], [7, 8]]);
+            }
+            assert_eq!(pages(&[large], 100, may_cut), [[1, 3], [4, 7]]);
+            assert_eq!(pages(&[&[(1, 5), (4, 0)], &[(2, 5), (3, 0)]], 100, may_cut), [[1, 2], [3, 4]]);
+        }
     }
 }

@@ -5,22 +5,41 @@ use api::internal::{CountedGroup, ListedExecution, VisibilityShare, counted_grou
 use prost::Message;
 use temporalio_protos::temporal::api::workflow::v1::WorkflowExecutionInfo;
 
-use crate::list::{Counts, Group, Place};
+use crate::list::{Counts, Group, PAGE_BYTES_MAX, Place};
 use crate::query::Query;
+
+type Listed = (Place, Option<WorkflowExecutionInfo>);
 
 /// See the module.
 #[derive(Debug, Default)]
 pub(crate) struct Share {
     /// The first of the page, and one more. What is gone, or has changed and does not match
     /// any more, has a place only.
-    pub(crate) listed: Vec<(Place, Option<WorkflowExecutionInfo>)>,
+    pub(crate) listed: Vec<Listed>,
+    /// They are fewer, for their bytes.
+    pub(crate) is_cut: bool,
     pub(crate) count: i64,
     pub(crate) groups: Vec<(Group, i64)>,
 }
 
 impl Share {
     pub(crate) fn counted(counts: Counts<'_>) -> Self {
-        Self { listed: Vec::new(), count: counts.total, groups: counts.into_groups() }
+        Self { count: counts.total, groups: counts.into_groups(), ..Self::default() }
+    }
+
+    /// If it `may_cut`, no more are taken than the bytes of a page need.
+    pub(crate) fn listed(
+        mut first: impl ExactSizeIterator<Item = Result<Listed, Error>>,
+        may_cut: bool,
+    ) -> Result<Self, Error> {
+        let (mut listed, mut bytes) = (Vec::new(), 0);
+        while (bytes < PAGE_BYTES_MAX || !may_cut)
+            && let Some((place, info)) = first.next().transpose()?
+        {
+            bytes += info.as_ref().map_or(0, Message::encoded_len);
+            listed.push((place, info));
+        }
+        Ok(Self { listed, is_cut: first.len() > 0, ..Self::default() })
     }
 
     pub(crate) fn encode(self) -> VisibilityShare {
@@ -35,7 +54,12 @@ impl Share {
             }),
             count,
         });
-        VisibilityShare { executions: executions.collect(), count: self.count, groups: groups.collect() }
+        VisibilityShare {
+            executions: executions.collect(),
+            count: self.count,
+            groups: groups.collect(),
+            is_cut: self.is_cut,
+        }
     }
 
     pub(crate) fn decode(share: VisibilityShare, query: &Query) -> Result<Self, Error> {
@@ -52,6 +76,11 @@ impl Share {
             };
             Some((key, group.count))
         });
-        Ok(Self { listed: listed.collect::<Result<_, Error>>()?, count: share.count, groups: groups.collect() })
+        Ok(Self {
+            listed: listed.collect::<Result<_, Error>>()?,
+            is_cut: share.is_cut,
+            count: share.count,
+            groups: groups.collect(),
+        })
     }
 }

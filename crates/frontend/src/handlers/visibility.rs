@@ -130,7 +130,7 @@ pub(super) async fn ask(call: &Call, namespace: &Namespace, query: String, ask: 
         query,
         custom_attributes: custom.into_iter().map(|(name, kind)| (name, kind as i32)).collect(),
         ask: Some(ask),
-        cells: Vec::new(),
+        ..VisibilityRequest::default()
     };
     let started = Instant::now();
     let answer = call.backend().visibility(request, call.deadline).await;

@@ -126,7 +126,7 @@ impl Leader {
             query,
             custom_attributes: custom.map(|(name, kind)| (name, kind as i32)).collect(),
             ask: Some(ask),
-            cells: Vec::new(),
+            ..VisibilityRequest::default()
         })
     }
 

@@ -100,7 +100,7 @@ pub(crate) async fn call_at<R: Message + Default>(
     let method = api::METHODS.iter().find(|method| method.name == rpc).expect("an RPC");
     let endpoint = Endpoint::from_shared(format!("http://{address}")).expect("an address");
     let connection = endpoint.connect().await.map_err(|error| Status::unavailable(error.to_string()))?;
-    let mut grpc = tonic::client::Grpc::<Channel>::new(connection);
+    let mut grpc = tonic::client::Grpc::<Channel>::new(connection).max_decoding_message_size(usize::MAX);
     grpc.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
     let mut request = Request::new(request.encode_to_vec().into());
     request.set_timeout(timeout);

@@ -217,7 +217,14 @@ impl Dice {
         } else {
             vec![]
         };
-        VisibilityRequest { namespace_id: "one".to_owned(), query, custom_attributes: custom(), ask: Some(ask), cells }
+        VisibilityRequest {
+            namespace_id: "one".to_owned(),
+            query,
+            custom_attributes: custom(),
+            ask: Some(ask),
+            cells,
+            may_cut: true,
+        }
     }
 }
 
