@@ -315,13 +315,22 @@ mod tests {
     use super::*;
     use crate::list::{PAGE_BYTES_MAX, Place};
 
+    fn asked(list: &ListExecutions) -> Asked {
+        let (query, ask, deadline) = (Query::all(), Ask::List(list.clone()), Instant::now());
+        Asked { namespace_id: String::new(), query, ask, cells: Vec::new(), may_cut: true, deadline }
+    }
+
+    fn response(asked: &Asked, shares: Vec<Share>) -> ListWorkflowExecutionsResponse {
+        let body = asked.response(shares, &CustomAttributes::default()).expect("a page");
+        ListWorkflowExecutionsResponse::decode(&body[..]).expect("a page")
+    }
+
     /// The pages of a list, by the numbers of their executions. `nodes` says who has which, and its size in eighths of a page.
     fn pages(nodes: &[&[(i64, usize)]], page_size: u32, may_cut: bool) -> Vec<Vec<i64>> {
         let (mut pages, mut next_page_token) = (Vec::new(), bytes::Bytes::new());
         loop {
             let list = ListExecutions { page_size, next_page_token };
-            let (query, ask, deadline) = (Query::all(), Ask::List(list.clone()), Instant::now());
-            let asked = Asked { namespace_id: String::new(), query, ask, cells: Vec::new(), may_cut, deadline };
+            let asked = asked(&list);
             let share = |rows: &&[(i64, usize)]| {
                 let mut page = asked.page(&list).expect("a token");
                 for &(number, eighths) in *rows {
@@ -338,14 +347,27 @@ mod tests {
                 let share = Share::listed(page.first().into_iter().map(Ok), may_cut).expect("nothing is read");
                 Share::decode(share.encode(), &asked.query).expect("a share")
             };
-            let body = asked.response(nodes.iter().map(share).collect(), &CustomAttributes::default());
-            let page = ListWorkflowExecutionsResponse::decode(&body.expect("a page")[..]).expect("a page");
+            let page = response(&asked, nodes.iter().map(share).collect());
             pages.push(page.executions.iter().map(|info| info.history_length).collect());
             next_page_token = page.next_page_token.into();
             if next_page_token.is_empty() {
                 return pages;
             }
         }
+    }
+
+    /// Another version may count the bytes in another way.
+    #[test]
+    fn a_page_goes_no_further_than_a_share_that_was_cut() {
+        let place = |number: i128| Place { keys: Vec::new(), close: None, start: -number, run_id: String::new() };
+        let share = |numbers: [i128; 2], is_cut| Share {
+            listed: numbers.map(|number| (place(number), Some(WorkflowExecutionInfo::default()))).into(),
+            is_cut,
+            ..Share::default()
+        };
+        let shares = vec![share([2, 5], false), share([1, 3], true), share([4, 6], true)];
+        let page = response(&asked(&ListExecutions { page_size: 10, ..Default::default() }), shares);
+        assert_eq!((page.executions.len(), page.next_page_token), (3, place(3).encode()));
     }
 
     #[test]
