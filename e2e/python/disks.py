@@ -23,7 +23,7 @@ from large_and_small import FIGURES, SECONDS, large_and_small
 from loads import SETTLING_SECONDS
 from ops.troubled import Trouble
 from servers import Cluster
-from turns import command_line, take_turns, tell, tell_terms
+from turns import tell_rows_of_clusters
 
 # Large starts in flight.
 ROWS = {"hang": 8, "state": 8, "slow": 64, "kill": 64}
@@ -56,14 +56,5 @@ def run(binary: str, row: str, server: str, is_troubled: bool) -> dict:
         return dict(large_and_small(binary, asked, ROWS[row]), terms=cluster.terms() - elected)
 
 
-def main() -> None:
-    binary, pairs, before, rows = command_line(__doc__, list(ROWS))
-    name, other = ("before", (before, True)) if before else ("well", (binary, False))
-    for row in rows:
-        runs = take_turns(pairs, partial(run, binary, row, binary, True), partial(run, binary, row, *other))
-        tell(runs, row, name, FIGURES)
-        tell_terms(runs, row, name)
-
-
 if __name__ == "__main__":
-    main()
+    tell_rows_of_clusters(__doc__, list(ROWS), run, "well", FIGURES)

@@ -14,14 +14,13 @@ import contextlib
 import os
 import subprocess
 import time
-from functools import partial
 
 from copies import new_copy
 from distant import Distant, in_own_network
 from large_and_small import FIGURES, large_and_small
 from loads import SETTLING_SECONDS
 from servers import Cluster
-from turns import command_line, take_turns, tell, tell_terms
+from turns import tell_rows_of_clusters
 
 # Large starts in flight.
 ROWS = {"regions": 64, "world": 8, "thin": 64, "starved": 64}
@@ -48,15 +47,6 @@ def run(binary: str, row: str, server: str, is_troubled: bool) -> dict:
         return dict(large_and_small(binary, cluster, ROWS[row]), terms=cluster.terms() - elected)
 
 
-def main() -> None:
-    binary, pairs, before, rows = command_line(__doc__, list(ROWS))
-    in_own_network()
-    name, other = ("before", (before, True)) if before else ("near", (binary, False))
-    for row in rows:
-        runs = take_turns(pairs, partial(run, binary, row, binary, True), partial(run, binary, row, *other))
-        tell(runs, row, name, FIGURES)
-        tell_terms(runs, row, name)
-
-
 if __name__ == "__main__":
-    main()
+    in_own_network()
+    tell_rows_of_clusters(__doc__, list(ROWS), run, "near", FIGURES)

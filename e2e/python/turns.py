@@ -2,6 +2,7 @@
 
 import sys
 from collections.abc import Callable
+from functools import partial
 from statistics import median
 from typing import TypeVar
 
@@ -69,3 +70,13 @@ def tell_terms(runs: list[tuple[dict, dict]], title: str, name: str) -> None:
     """Of each run, since most should have none."""
     ours, theirs = ([report["terms"] for report in side] for side in zip(*runs))
     print(f"{title}  new terms {ours}  {name} {theirs}", flush=True)
+
+
+def tell_rows_of_clusters(usage: str, rows: list[str], run: Callable[[str, str, str, bool], dict], untroubled: str, figures: dict) -> None:
+    """`run(binary, row, server, is_troubled)` takes turns with the build BEFORE, or else with the same build without the trouble."""
+    binary, pairs, before, rows = command_line(usage, rows)
+    name, other = ("before", (before, True)) if before else (untroubled, (binary, False))
+    for row in rows:
+        runs = take_turns(pairs, partial(run, binary, row, binary, True), partial(run, binary, row, *other))
+        tell(runs, row, name, figures)
+        tell_terms(runs, row, name)
