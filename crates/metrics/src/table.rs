@@ -148,7 +148,7 @@ table! {
         RAFT_COMMIT_SECONDS: Timer = "perpetuo_raft_commit_seconds" [group_kind] SECONDS;
         /// One write of committed entries to the state.
         RAFT_APPLY_SECONDS: Timer = "perpetuo_raft_apply_seconds" [group_kind] FINE;
-        /// From sending heartbeats to another node to their answers, which count within 0.39 s: the network, and how busy both nodes are. One that is not answered is recorded with that time.
+        /// From sending heartbeats, or requests to sleep, to another node to their answers, which count within 0.39 s: the network, and how busy both nodes are. One that is not answered is recorded with that time.
         RAFT_HEARTBEAT_SECONDS: Timer = "perpetuo_raft_heartbeat_seconds" [] SECONDS;
         /// Entries that a follower is behind, over the followers of all groups that this node leads, looked at with each scrape.
         RAFT_LOG_LAG_ENTRIES: Histogram = "perpetuo_raft_log_lag_entries" [] COUNTS;
