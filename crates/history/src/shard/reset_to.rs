@@ -13,6 +13,9 @@ use super::leader::{Fault, Leader};
 use super::requests::{Caller, named};
 use crate::run::RunKey;
 
+/// The first task is mostly among the first few, and sometimes behind thousands of signals.
+const EVENTS_PER_READ: i64 = 64;
+
 impl Leader {
     pub(super) fn reset_to(&mut self, caller: &Caller, request: ResetTo) -> Result<Answer, Fault> {
         let options = request.options.unwrap_or_default();
@@ -57,7 +60,7 @@ impl Leader {
         let end = self.state(run).next_event_id();
         let (mut next, mut scheduled) = (1, None);
         while next < end {
-            for batch in self.batches(run, next..next + 1)? {
+            for batch in self.batches(run, next..end.min(next + EVENTS_PER_READ))? {
                 next = batch.next;
                 for event in decode(run, &batch.bytes)? {
                     match event.attributes {
