@@ -195,7 +195,7 @@ fn configure(options: &mut Options, seed: u64) {
         options.history.allowance_bytes = 1 << 10;
     }
     // All answers of reads are large, and a node has one at a time.
-    if seed % 7 == 4 {
+    if seed % 7 == 6 {
         options.history.answers_bytes_max = 1;
     }
     // Each timer is a flood, and errands wait for each other.
