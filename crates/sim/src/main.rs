@@ -24,6 +24,7 @@ mod seeds;
 mod shrink;
 mod state;
 mod users;
+mod watchdog;
 mod worker;
 mod workflow;
 
@@ -115,7 +116,8 @@ fn alone(case: &Case, args: &Args) -> ExitCode {
     if let Some(planted) = args.planted {
         planted.plant();
     }
-    run::one(case, args.quiet)
+    // Lines of the log may wait for their reader.
+    run::one(case, args.quiet, args.log.is_none().then(watchdog::watch))
 }
 
 fn read(path: &std::path::Path) -> anyhow::Result<Case> {

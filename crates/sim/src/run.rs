@@ -15,6 +15,7 @@ use crate::machine::Machines;
 use crate::nemesis::{self, CHAOS, Fault, LATENCY_MAX};
 use crate::node::Life;
 use crate::record::{Counts, Record, say};
+use crate::watchdog::{self, Watch};
 use crate::{invariants, users};
 
 /// Clients know only them; one more may join.
@@ -37,7 +38,7 @@ pub(crate) fn node_name(index: usize) -> String {
     format!("node-{}", index + 1)
 }
 
-pub(crate) fn one(case: &Case, quiet: bool) -> ExitCode {
+pub(crate) fn one(case: &Case, quiet: bool, watch: Option<Watch>) -> ExitCode {
     let record = Record::default();
     name_panics();
     // The runtime of the simulation passes on whatever panics in a node.
@@ -56,6 +57,7 @@ pub(crate) fn one(case: &Case, quiet: bool) -> ExitCode {
             violations
         }
     };
+    drop(watch);
     if !quiet {
         for line in record.lines() {
             say(&line);
@@ -156,6 +158,7 @@ fn stay_out(machines: &Machines) -> Result<(), String> {
 }
 
 pub(crate) fn step(sim: &mut turmoil::Sim<'_>) -> Result<(), String> {
+    watchdog::note_step(sim.elapsed());
     match sim.step() {
         Ok(_) => Ok(()),
         Err(error) => Err(format!("liveness violated: {error}")),
