@@ -18,6 +18,8 @@ pub enum Mishap {
     RefusedForAMoment,
     /// Another shard did what it was asked for, and its answer is lost.
     AnswerLost,
+    /// Matching has a task that was started already: the last owner of its partition had it, too.
+    TaskKept,
 }
 
 impl Mishap {
@@ -37,7 +39,7 @@ impl Mishap {
         match self {
             Self::RefusedForAMoment => 32,
             // There are few.
-            Self::AnswerLost => 6,
+            Self::AnswerLost | Self::TaskKept => 6,
         }
     }
 

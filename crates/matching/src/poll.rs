@@ -12,7 +12,7 @@ use api::Error;
 use api::internal::{
     HistoryRequest, HistoryResponse, PartitionKey, StartActivityTask, StartWorkflowTask, history_request,
 };
-use base::cell_of;
+use base::{Mishap, cell_of};
 use bytes::Bytes;
 use cluster::{FusedTask, Poll};
 use prost::Message;
@@ -263,10 +263,18 @@ impl Ticket<'_> {
                 judge(self.handle.start(self.ask, start, namespace, deadline).await, &self.handle.inner.config)
             }
         };
-        let held = self.held.take()?;
+        let mut held = self.held.take()?;
         match started {
             Started::Answer(answer) => {
-                self.handle.step(self.key, Input::Finish { key: held.key });
+                let input = if let Work::Start(start) = &mut held.payload
+                    && Mishap::TaskKept.strikes()
+                {
+                    start.request_id = None;
+                    Input::Return { task: held, rest_until: None }
+                } else {
+                    Input::Finish { key: held.key }
+                };
+                self.handle.step(self.key, input);
                 Some(answer)
             }
             Started::Gone => {
