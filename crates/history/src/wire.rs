@@ -1,9 +1,12 @@
 //! Protobuf by hand where it saves decoding: history goes from the store to the wire as
 //! it is. A message may be put together from encoded pieces in any order of its fields.
 
+use std::iter;
+
+use archive::events;
 use bytes::Bytes;
 use prost::Message;
-use prost::encoding::{WireType, decode_key, decode_varint, encode_key, encode_varint, encoded_len_varint, key_len};
+use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint, key_len};
 use temporalio_protos::temporal::api::history::v1::HistoryEvent;
 
 /// `History.events`.
@@ -34,40 +37,28 @@ pub(crate) fn encode_history<'a>(events: impl Iterator<Item = &'a HistoryEvent>)
 /// `take` events of an encoded `History`, after the first `skip`; as a part of its bytes. None
 /// when it is not one, or too short.
 pub(crate) fn some_events(history: &Bytes, skip: usize, take: usize) -> Option<Bytes> {
-    let mut rest = &history[..];
-    (0..skip).try_for_each(|_| pass_event(&mut rest))?;
-    let start = history.len() - rest.len();
-    (0..take).try_for_each(|_| pass_event(&mut rest))?;
-    Some(history.slice(start..history.len() - rest.len()))
+    let mut bounds = iter::once(0).chain(events(history)).skip(skip).peekable();
+    Some(history.slice(*bounds.peek()?..bounds.nth(take)?))
 }
 
 /// None when it is no encoded `History`.
-pub(crate) fn count_events(mut history: &[u8]) -> Option<i64> {
-    let mut count = 0;
-    while !history.is_empty() {
-        pass_event(&mut history)?;
-        count += 1;
-    }
-    Some(count)
+pub(crate) fn count_events(history: &[u8]) -> Option<i64> {
+    let (count, end) = events(history).fold((0, 0), |(count, _), end| (count + 1, end));
+    (end == history.len()).then_some(count)
 }
 
 /// An encoded `History` with its last event first. None when it is not one.
 pub(crate) fn reversed(history: &Bytes) -> Option<Bytes> {
-    let (mut rest, mut events) = (&history[..], Vec::new());
-    while !rest.is_empty() {
-        let event = rest;
-        pass_event(&mut rest)?;
-        events.push(&event[..event.len() - rest.len()]);
+    let length = history.len();
+    if events(history).next() == Some(length) {
+        return Some(history.clone());
     }
-    events.reverse();
-    Some(if events.len() == 1 { history.clone() } else { events.concat().into() })
-}
-
-fn pass_event(rest: &mut &[u8]) -> Option<()> {
-    let key = decode_key(rest).ok()?;
-    let bytes = usize::try_from(decode_varint(rest).ok()?).ok()?;
-    *rest = rest.get(bytes..)?;
-    (key == (HISTORY_EVENTS, WireType::LengthDelimited)).then_some(())
+    let (mut reversed, mut start) = (vec![0; length], 0);
+    for end in events(history) {
+        reversed[length - end..length - start].copy_from_slice(&history[start..end]);
+        start = end;
+    }
+    (start == length).then(|| reversed.into())
 }
 
 /// `message` with a sub-message made of the encoded `pieces`.

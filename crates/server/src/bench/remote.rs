@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use prost::Message;
 use temporalio_protos::temporal::api::common::v1::WorkflowExecution;
-use temporalio_protos::temporal::api::history::v1::HistoryEvent;
+use temporalio_protos::temporal::api::history::v1::{History, HistoryEvent};
 use temporalio_protos::temporal::api::workflowservice::v1::{
     GetSystemInfoRequest, GetSystemInfoResponse, GetWorkflowExecutionHistoryRequest,
     GetWorkflowExecutionHistoryResponse, GetWorkflowExecutionHistoryReverseRequest,
@@ -187,25 +187,17 @@ impl Remote {
     pub(super) async fn history(
         &self,
         execution: &WorkflowExecution,
-        mut token: Vec<u8>,
+        token: Vec<u8>,
         deadline: Instant,
     ) -> Result<Vec<HistoryEvent>, Status> {
-        let mut events = Vec::new();
-        loop {
-            let request = GetWorkflowExecutionHistoryRequest {
-                namespace: self.namespace.clone(),
-                execution: Some(execution.clone()),
-                next_page_token: token,
-                ..Default::default()
-            };
-            let page: GetWorkflowExecutionHistoryResponse =
-                self.persist("GetWorkflowExecutionHistory", request, deadline).await?;
-            events.extend(page.history.unwrap_or_default().events);
-            token = page.next_page_token;
-            if token.is_empty() {
-                return Ok(events);
-            }
-        }
+        let request = |next_page_token| GetWorkflowExecutionHistoryRequest {
+            namespace: self.namespace.clone(),
+            execution: Some(execution.clone()),
+            next_page_token,
+            ..Default::default()
+        };
+        let parts = |page: GetWorkflowExecutionHistoryResponse| (page.history, page.next_page_token);
+        self.pages("GetWorkflowExecutionHistory", token, request, parts, deadline).await
     }
 
     /// All events, oldest first, by pages that go back.
@@ -214,20 +206,33 @@ impl Remote {
         execution: &WorkflowExecution,
         deadline: Instant,
     ) -> Result<Vec<HistoryEvent>, Status> {
-        let (mut events, mut token) = (Vec::new(), Vec::new());
+        let request = |next_page_token| GetWorkflowExecutionHistoryReverseRequest {
+            namespace: self.namespace.clone(),
+            execution: Some(execution.clone()),
+            next_page_token,
+            ..Default::default()
+        };
+        let parts = |page: GetWorkflowExecutionHistoryReverseResponse| (page.history, page.next_page_token);
+        let mut events = self.pages("GetWorkflowExecutionHistoryReverse", Vec::new(), request, parts, deadline).await?;
+        events.reverse();
+        Ok(events)
+    }
+
+    /// `parts` takes a page apart into its events and the next token.
+    async fn pages<Req: Message + Clone + 'static, Res: Message + Default + 'static>(
+        &self,
+        method: &str,
+        mut token: Vec<u8>,
+        request: impl Fn(Vec<u8>) -> Req,
+        parts: impl Fn(Res) -> (Option<History>, Vec<u8>),
+        deadline: Instant,
+    ) -> Result<Vec<HistoryEvent>, Status> {
+        let mut events = Vec::new();
         loop {
-            let request = GetWorkflowExecutionHistoryReverseRequest {
-                namespace: self.namespace.clone(),
-                execution: Some(execution.clone()),
-                next_page_token: token,
-                ..Default::default()
-            };
-            let page: GetWorkflowExecutionHistoryReverseResponse =
-                self.persist("GetWorkflowExecutionHistoryReverse", request, deadline).await?;
-            events.extend(page.history.unwrap_or_default().events);
-            token = page.next_page_token;
+            let history;
+            (history, token) = parts(self.persist(method, request(token), deadline).await?);
+            events.extend(history.unwrap_or_default().events);
             if token.is_empty() {
-                events.reverse();
                 return Ok(events);
             }
         }
