@@ -72,6 +72,8 @@ defects! {
     RoundTimerDown,
     /// A task that a worker has is given to the next one, too.
     HandOutTwice,
+    /// A task that came back from its sticky queue and had no room in the normal one is offered there again.
+    ForgetDeserted,
 }
 
 impl Planted {

@@ -79,6 +79,8 @@ moments! {
     ReaderInLine,
     /// A shard that was held got a demand for its tasks.
     TasksDemanded,
+    /// A task was found in the rows whose sticky queue nobody polls.
+    TaskDiverted,
     /// A shard found out that matching might have forgotten it.
     LeaseChanged,
 }

@@ -34,6 +34,7 @@ const QUICK: &[Planted] = &[
     Planted::DoubleErrand,
     Planted::RoundTimerDown,
     Planted::HandOutTwice,
+    Planted::ForgetDeserted,
 ];
 /// Seeds that have found what the first ones do not: they are tried before the others.
 const HINTS: &[(Planted, u64)] =

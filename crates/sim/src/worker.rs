@@ -32,8 +32,8 @@ pub(crate) struct Worker {
     /// What is known of each run, up to the start of its last task here.
     histories: Rc<RefCell<BTreeMap<String, Vec<HistoryEvent>>>>,
     sticky_queue: TaskQueue,
-    /// Some workers of the world cache nothing.
-    is_sticky: bool,
+    /// Where it asks for the next tasks of its workflows. Some workers of the world cache nothing.
+    wished_queue: Option<TaskQueue>,
     /// Makes results that were never given before.
     results: Rc<Cell<u64>>,
     index: u64,
@@ -47,8 +47,11 @@ impl Worker {
             kind: TaskQueueKind::Sticky.into(),
             normal_name: TASK_QUEUE.to_owned(),
         };
-        let is_sticky = !seed.is_multiple_of(4);
-        Self { script, histories: Rc::default(), sticky_queue, is_sticky, results: Rc::default(), index, record }
+        // To the server it is one that has gone away after each task.
+        let is_elsewhere = seed.is_multiple_of(3) && index > 0;
+        let name = if is_elsewhere { "sticky-gone".to_owned() } else { sticky_queue.name.clone() };
+        let wished_queue = (!seed.is_multiple_of(4)).then(|| TaskQueue { name, ..sticky_queue.clone() });
+        Self { script, histories: Rc::default(), sticky_queue, wished_queue, results: Rc::default(), index, record }
     }
 
     /// Polls for ever, either the common queue or the worker's own.
@@ -91,8 +94,8 @@ impl Worker {
             messages: &messages,
         };
         let Some(decided) = workflow::decide(&self.script, &task, &mut fresh) else { return };
-        let sticky = StickyExecutionAttributes {
-            worker_task_queue: Some(self.sticky_queue.clone()),
+        let sticky = |queue| StickyExecutionAttributes {
+            worker_task_queue: Some(queue),
             schedule_to_start_timeout: Some(proto(STICKY_TIMEOUT)),
         };
         let answer = wf::RespondWorkflowTaskCompletedRequest {
@@ -101,7 +104,7 @@ impl Worker {
             commands: decided.commands,
             messages: decided.messages,
             identity: "sim-worker".to_owned(),
-            sticky_attributes: self.is_sticky.then_some(sticky),
+            sticky_attributes: self.wished_queue.clone().map(sticky),
             ..Default::default()
         };
         let answered: Result<wf::RespondWorkflowTaskCompletedResponse, _> =

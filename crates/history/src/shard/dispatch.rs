@@ -15,6 +15,7 @@
 //! A task whose run or activity has ended is withdrawn, here and from matching: no poll may ever come to find that out.
 
 mod census;
+mod deserted;
 mod offers;
 mod queue;
 mod task;
@@ -24,13 +25,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::internal::{TaskKind, TaskRef};
-use base::PriorityLevel;
-use execution::workflow::Task;
+use base::{Planted, PriorityLevel};
+use execution::workflow::{Task, WorkflowTaskRef};
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use tokio::time::Instant;
 
 use self::census::Census;
+use self::deserted::{Deserted, for_normal_queue};
 use self::offers::Offered;
 use self::queue::{Cut, Place, Queue};
 pub(super) use self::task::{QueueKey, reference};
@@ -79,6 +81,7 @@ pub(super) struct Dispatch {
     /// Runs of which a task was left to the rows, since the last time that this was asked.
     left: Vec<RunKey>,
     census: Census,
+    deserted: Deserted,
     /// Whose partition lost tasks that it had accepted.
     lost: BTreeSet<Arc<QueueKey>>,
     /// When leases are asked for again.
@@ -104,6 +107,7 @@ impl Dispatch {
             refilling: BTreeMap::new(),
             left: Vec::new(),
             census: Census::default(),
+            deserted: Deserted::default(),
             lost: BTreeSet::new(),
             next_check: None,
             offers: FuturesUnordered::new(),
@@ -122,8 +126,18 @@ impl Dispatch {
         }
     }
 
+    /// The same for one that has come back from its sticky queue.
+    pub(super) fn push_returned(&mut self, run: &RunKey, task: WorkflowTaskRef, tasks_max: usize) {
+        // The run may have ceased to be sticky while its task waited there.
+        if task.normal_queue.is_some() && !Planted::ForgetDeserted.is_on() {
+            self.deserted.note(QueueKey::of(run, &Task::Workflow(task.clone())), tasks_max * QUEUES_PER_TASK);
+        }
+        self.push(run, &for_normal_queue(task), tasks_max);
+    }
+
     /// The same for one from the rows. Only these end a refill: new ones must not keep it from getting anywhere.
     pub(super) fn push_found(&mut self, run: &RunKey, task: &Task, tasks_max: usize) {
+        let task = &*self.deserted.divert(run, task);
         let (queue, waiting) = (self.key_of(run, task), Waiting::of(run, task));
         if !self.outstanding.contains_key(&waiting.key) {
             self.census.find(&queue, &waiting);
@@ -146,6 +160,7 @@ impl Dispatch {
 
     /// One from the rows stays there for now.
     pub(super) fn skip_found(&mut self, run: &RunKey, task: &Task, tasks_max: usize) {
+        let task = &*self.deserted.divert(run, task);
         let (queue, waiting) = (self.key_of(run, task), Waiting::of(run, task));
         if !self.outstanding.contains_key(&waiting.key) {
             self.census.find(&queue, &waiting);
@@ -252,7 +267,7 @@ impl Dispatch {
         let key = Waiting::of(run, task).key;
         let Some(Standing { queue, place }) = self.outstanding.get(&key) else {
             // Other queues that are cut put their count right when they are refilled.
-            if self.queues.get(&QueueKey::of(run, task)).is_some_and(Queue::is_dormant) {
+            if self.queues.get(&QueueKey::of(run, &self.deserted.divert(run, task))).is_some_and(Queue::is_dormant) {
                 self.review_in(REVIEW_OF_DORMANT);
             }
             return;

@@ -130,11 +130,8 @@ impl Leader {
         let is_same = |pending: &WorkflowTaskRef| {
             pending.stamp == task.stamp && pending.scheduled_event_id == task.scheduled_event_id
         };
-        let Some(mut pending) = pending.filter(is_same) else { return Ok(Answer::task_gone()) };
-        if let Some(normal_queue) = pending.normal_queue.take() {
-            pending.task_queue = normal_queue;
-            self.dispatch.push(&run, &Task::Workflow(pending), self.context.config.dispatch_tasks_max);
-        }
+        let Some(pending) = pending.filter(is_same) else { return Ok(Answer::task_gone()) };
+        self.dispatch.push_returned(&run, pending, self.context.config.dispatch_tasks_max);
         Ok(Answer::Response(api::internal::HistoryResponse::default()))
     }
 

@@ -4,9 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use api::internal::TaskKind;
 use temporalio_protos::temporal::api::common::v1::Priority;
+use temporalio_protos::temporal::api::enums::v1::EventType;
+use temporalio_protos::temporal::api::workflowservice::v1::RespondWorkflowTaskCompletedRequest;
+use tokio::time::timeout;
 
-use crate::client::{QUEUE, complete_workflow};
+use crate::client::{QUEUE, complete_workflow, sticky};
 use crate::world::{Life, World};
 
 /// Of each of the two shards.
@@ -198,4 +202,39 @@ fn offers_do_not_grow_with_the_priority_keys_that_clients_make_up() {
 
 fn is_of_first_shard(life: &Life, workflow_id: &str) -> bool {
     base::cell_of(&life.client.namespace_id, workflow_id).index() < base::CELLS / 2
+}
+
+#[test]
+fn tasks_of_a_worker_that_is_gone_come_back_once_and_join_the_backlog() {
+    const STICKY: usize = 8 * ROOM;
+    world().live(async |life| {
+        let client = &life.client;
+        for number in 0..STICKY {
+            client.start(&format!("sticky-{number}")).await;
+            let task = client.poll_workflow(QUEUE).await;
+            let answer =
+                RespondWorkflowTaskCompletedRequest { sticky_attributes: sticky("gone"), ..Default::default() };
+            client.complete_with(&task, answer).await.unwrap();
+        }
+        start(life, "w", BACKLOG, 0).await;
+        for number in 0..STICKY {
+            client.signal(&format!("sticky-{number}"), "go").await.unwrap();
+        }
+        let mut returned = BTreeSet::new();
+        // The clock only moves when nothing else does.
+        while let Ok(task) =
+            timeout(Duration::from_secs(1), life.matching.take("gone", TaskKind::Workflow.into())).await
+        {
+            let id = task.workflow_id.clone();
+            assert!(returned.insert(id.clone()), "{id} was offered again to the worker that is gone");
+            client.return_sticky(task).await;
+        }
+        assert!(!returned.is_empty());
+        assert_eq!(counted(life).await, BACKLOG + STICKY);
+        for _ in 0..BACKLOG + STICKY {
+            let id = complete_one(life).await;
+            let events = client.history(&id).await;
+            assert!(!events.contains(&EventType::WorkflowTaskTimedOut), "{id} had to wait for its timeout");
+        }
+    });
 }

@@ -196,6 +196,13 @@ impl Client {
         Ok((!response.task_gone).then(|| wf::PollWorkflowTaskQueueResponse::decode(response.body).unwrap()))
     }
 
+    /// As matching does when nobody polls its queue.
+    pub(crate) async fn return_sticky(&self, task: TaskRef) {
+        let workflow_id = task.workflow_id.clone();
+        let request = api::internal::StickyQueueUnavailable { task: Some(task) };
+        self.raw(&workflow_id, Request::StickyQueueUnavailable(request)).await.unwrap();
+    }
+
     pub(crate) async fn complete(
         &self,
         task: &wf::PollWorkflowTaskQueueResponse,
