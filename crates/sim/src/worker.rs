@@ -22,6 +22,9 @@ use crate::workflow::{self, payloads, proto};
 const POLL_TIMEOUT: Duration = Duration::from_secs(6);
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 const STICKY_TIMEOUT: Duration = Duration::from_secs(2);
+/// Each shift begins with a break.
+const SHIFT: Duration = Duration::from_secs(3);
+const BREAK: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// A worker process: it keeps the histories of its workflows, so that it can be sent only
@@ -34,6 +37,8 @@ pub(crate) struct Worker {
     sticky_queue: TaskQueue,
     /// Where it asks for the next tasks of its workflows. Some workers of the world cache nothing.
     wished_queue: Option<TaskQueue>,
+    /// With the others, so that tasks pile up.
+    takes_breaks: bool,
     /// Makes results that were never given before.
     results: Rc<Cell<u64>>,
     index: u64,
@@ -51,7 +56,17 @@ impl Worker {
         let is_elsewhere = seed.is_multiple_of(3) && index > 0;
         let name = if is_elsewhere { "sticky-gone".to_owned() } else { sticky_queue.name.clone() };
         let wished_queue = (!seed.is_multiple_of(4)).then(|| TaskQueue { name, ..sticky_queue.clone() });
-        Self { script, histories: Rc::default(), sticky_queue, wished_queue, results: Rc::default(), index, record }
+        let takes_breaks = seed % 6 == 3;
+        Self {
+            script,
+            histories: Rc::default(),
+            sticky_queue,
+            wished_queue,
+            takes_breaks,
+            results: Rc::default(),
+            index,
+            record,
+        }
     }
 
     /// Polls for ever, either the common queue or the worker's own.
@@ -59,6 +74,10 @@ impl Worker {
         let common = TaskQueue { name: TASK_QUEUE.to_owned(), ..Default::default() };
         let queue = if sticky { self.sticky_queue.clone() } else { common };
         loop {
+            if self.takes_breaks {
+                let of_shift = turmoil::sim_elapsed().unwrap_or_default().as_millis() % SHIFT.as_millis();
+                tokio::time::sleep(BREAK.saturating_sub(Duration::from_millis(of_shift as u64))).await;
+            }
             let request = wf::PollWorkflowTaskQueueRequest {
                 namespace: NAMESPACE.to_owned(),
                 task_queue: Some(queue.clone()),
