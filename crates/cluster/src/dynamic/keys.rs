@@ -155,6 +155,14 @@ pub const DYNAMIC_KEYS: &[DynamicKey] = &[
         Namespace("How long a worker may take for a workflow task, unless the start says."),
     ),
     key(
+        "history.workflowIdReuseMinimalInterval",
+        Duration,
+        "1s",
+        Namespace(
+            "A run that continues or retries another begins no sooner after that one did. Starts are not held back.",
+        ),
+    ),
+    key(
         "history.longPollExpirationInterval",
         Duration,
         "20s",

@@ -100,7 +100,10 @@ fn tune(limits: &mut Limits, dynamic: &Dynamic, namespace: &str) {
     }
     // Nine tenths, as the default is.
     limits.updates_suggest_continue_as_new = limits.updates_max / 10 * 9;
-    if let Some(timeout) = dynamic.duration("history.defaultWorkflowTaskTimeout", &place) {
-        limits.workflow_task_timeout_default = timeout;
+    for (key, target) in [
+        ("history.defaultWorkflowTaskTimeout", &mut limits.workflow_task_timeout_default),
+        ("history.workflowIdReuseMinimalInterval", &mut limits.continue_as_new_interval_min),
+    ] {
+        *target = dynamic.duration(key, &place).unwrap_or(*target);
     }
 }
