@@ -190,6 +190,7 @@ impl HistoryService for Handle {
             Some(Request::GetHistoryReverse(_) | Request::Describe(_)) => {
                 self.read(&request, deadline).await.and_then(response)
             }
+            Some(Request::Reset(_) | Request::ResetTo(_)) => Box::pin(self.reset(&request, deadline)).await,
             Some(Request::Query(_)) => Box::pin(self.query(request, deadline)).await,
             Some(Request::Update(_) | Request::PollUpdate(_) | Request::UpdateWithStart(_)) => {
                 Box::pin(self.update(request, deadline)).await
@@ -238,6 +239,15 @@ impl Handle {
             Ok(answers::holding(ask(Attempt::WithRoom).await?, claim))
         })
         .await
+    }
+
+    async fn reset(&self, request: &HistoryRequest, deadline: Instant) -> Result<HistoryResponse, Error> {
+        loop {
+            match self.ask(Box::new(request.clone()), Attempt::First, deadline).await? {
+                Answer::WaitForChain(mut reading) => _ = within(deadline, reading.changed()).await?,
+                answer => return response(answer),
+            }
+        }
     }
 
     fn shard<T>(&self, cell: Cell, look: impl FnOnce(&Shard) -> T) -> Result<T, Error> {
@@ -301,6 +311,7 @@ fn response(answer: Answer) -> Result<HistoryResponse, Error> {
         Answer::Response(response) => Ok(response),
         Answer::WaitForEvents { .. }
         | Answer::WaitForRoom(_)
+        | Answer::WaitForChain(_)
         | Answer::Update(_)
         | Answer::QueryBuffered { .. }
         | Answer::QueryNow(_) => Err(Error::Internal("an answer of the wrong kind".into())),

@@ -15,6 +15,7 @@ mod batch;
 mod batch_jobs;
 mod between;
 mod cache;
+mod chains;
 mod client;
 mod control;
 mod count;

@@ -45,6 +45,8 @@ pub(crate) enum Part {
     Crowds,
     /// Long or large histories, read from either end.
     Pages,
+    /// A reset to the first of many runs, beside other calls.
+    Chains,
     /// Inputs of a megabyte, as fast as they are taken.
     Payloads,
     /// Three nodes whose disks are slow, or of which one hangs.
@@ -100,6 +102,7 @@ pub(crate) fn bench(parts: &[Part], pairs: u32, binary: Option<PathBuf>) -> Resu
             Part::Queues => ("queues.py", None),
             Part::Crowds => ("crowds.py", None),
             Part::Pages => ("pages.py", None),
+            Part::Chains => ("chains.py", None),
             Part::Payloads => ("payloads.py", None),
             Part::Disks => {
                 shell::need("cc", "--version", &["gcc", "libc6-dev"])?;
@@ -112,7 +115,8 @@ pub(crate) fn bench(parts: &[Part], pairs: u32, binary: Option<PathBuf>) -> Resu
             }
             Part::Open => ("aging.py", Some("open".into())),
         };
-        let mut python = Command::new("python3");
+        let needs_sdk = matches!(part, Part::Chains);
+        let mut python = Command::new(if needs_sdk { e2e::python_environment()? } else { "python3".into() });
         python.arg(shell::root().join("e2e/python").join(script)).arg(&binary).arg(pairs.to_string()).args(argument);
         shell::run(python.current_dir(&charts))?;
     }

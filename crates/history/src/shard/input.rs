@@ -57,6 +57,8 @@ pub(crate) enum Answer {
     },
     /// The answer of a read is large, and too many others are under way.
     WaitForRoom(Claim),
+    /// A reset has many runs to read. It is asked for again once this is closed.
+    WaitForChain(watch::Receiver<()>),
     /// The update is on its way.
     Update(Box<UpdateWait>),
     /// The query rides on the next workflow task.

@@ -31,6 +31,7 @@ use super::archival::Archival;
 use super::batch::{AfterCommit, Building, InFlight, Pending, Proof};
 use super::batch_jobs::Paces;
 use super::cache::Cache;
+use super::chains::Chains;
 use super::dispatch::Dispatch;
 use super::errands::{Errand, Errands, Origin};
 use super::flood::Flood;
@@ -132,6 +133,7 @@ pub(super) struct Leader {
     pub(super) readers: Readers,
     pub(super) limits: NamespaceLimits,
     pub(super) reclaim: Reclaim,
+    pub(super) chains: Chains,
     pub(super) archival: Archival,
     pub(super) updates: Updates,
     pub(super) building: Building,
@@ -185,6 +187,7 @@ impl Leader {
             readers: Readers::default(),
             limits: NamespaceLimits::new(config.limits.clone()),
             reclaim: Reclaim::default(),
+            chains: Chains::default(),
             archival: Archival::new(),
             updates: BTreeMap::new(),
             building: Building::default(),
@@ -445,6 +448,7 @@ impl Leader {
             has_more |= self.refill_errands()?;
             self.send_errands()?;
             has_more |= self.archive()?;
+            has_more |= self.read_chains()?;
             self.evict();
         }
         self.propose();

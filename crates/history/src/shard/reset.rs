@@ -24,6 +24,7 @@ use temporalio_protos::temporal::api::workflowservice::v1::{
 };
 
 use super::cache::{Entry, EventBatch};
+use super::chains::{Chain, Followed};
 use super::draft::Draft;
 use super::events::decode;
 use super::input::Answer;
@@ -51,6 +52,14 @@ struct Resetting {
     reapplied_bytes: usize,
 }
 
+impl Resetting {
+    /// Those events of a run that the new one sees again.
+    fn kept(&self, run: &RunKey, events: impl Iterator<Item = HistoryEvent>) -> Vec<HistoryEvent> {
+        let keeps = if *run == self.base { Excluded::keeps } else { Excluded::keeps_of_later_run };
+        events.filter(|event| keeps(self.excluded, event)).collect()
+    }
+}
+
 impl Leader {
     pub(super) fn reset(&mut self, caller: &Caller, request: ResetWorkflowExecutionRequest) -> Result<Answer, Fault> {
         let execution = named(request.workflow_execution.clone())?;
@@ -65,9 +74,14 @@ impl Leader {
         if let Some(answer) = self.was_reset(&workflow, |current| current.was_made_by(&request.request_id))? {
             return Ok(answer);
         }
+        let excluded = Excluded::new(request.reset_reapply_exclude_types(), request.reset_reapply_type());
+        let chain = match (!excluded.everything()).then(|| self.follow_chain(&base, excluded)).transpose()? {
+            Some(Followed::NotYet(reading)) => return Ok(Answer::WaitForChain(reading)),
+            Some(Followed::Whole(chain)) => Some(chain),
+            None => None,
+        };
         let current = self.current_of(&workflow)?;
         let (rebuilt, batches, run) = self.rebuild(&base, &before, fork, &request)?;
-        let excluded = Excluded::new(request.reset_reapply_exclude_types(), request.reset_reapply_type());
         let new = Draft { rows: rebuilt.rows.into_iter().collect(), ..Draft::new(run, rebuilt.state.into()) };
         let mut resetting = Resetting { base, before, fork, excluded, new, batches, reapplied_bytes: 0 };
         let reset = Reset {
@@ -77,7 +91,9 @@ impl Leader {
         };
         self.step(&mut resetting.new, Command::Reset(Box::new(reset)))?;
         let (base, ended) = self.ended(&resetting, current.as_ref(), &request.reason)?;
-        self.reapply_all(&mut resetting, ended.as_ref())?;
+        if let Some(chain) = chain {
+            self.reapply_all(&mut resetting, chain, ended.as_ref())?;
+        }
         for operation in operations {
             self.step(&mut resetting.new, Command::UpdateOptions(Box::new(operation)))?;
         }
@@ -165,58 +181,38 @@ impl Leader {
     }
 
     /// What happened to the base after the fork, and to the runs it continued as.
-    fn reapply_all(&mut self, resetting: &mut Resetting, ended: Option<&Draft>) -> Result<(), Fault> {
-        if resetting.excluded.everything() {
-            return Ok(());
-        }
-        let mut run = resetting.base.clone();
-        let (mut first, mut end) = (resetting.fork, resetting.before.next_event_id());
-        loop {
-            let last = self.reapply_run(resetting, &run, first, end)?;
-            if let Some(ended) = ended.filter(|ended| ended.run == run) {
-                let events = ended.changes.iter().filter_map(|change| match change {
-                    Change::Event(event) => Some((**event).clone()),
-                    _ => None,
-                });
-                return self.reapply(resetting, &run, events.collect());
+    fn reapply_all(&mut self, resetting: &mut Resetting, mut chain: Chain, ended: Option<&Draft>) -> Result<(), Fault> {
+        let base = resetting.base.clone();
+        self.reapply_run(resetting, &base, resetting.fork)?;
+        let mut has_more = true;
+        while has_more {
+            has_more = self.read_piece(&mut chain)?;
+            for kept in chain.take_kept() {
+                self.reapply(resetting, decode(&base, &kept)?)?;
             }
-            let Some(Attributes::WorkflowExecutionContinuedAsNewEventAttributes(continued)) =
-                last.and_then(|event| event.attributes)
-            else {
-                return Ok(());
-            };
-            run = run.workflow.run(&continued.new_execution_run_id);
-            if !self.load(&run)? {
-                return Ok(());
-            }
-            (first, end) = (1, self.state(&run).next_event_id());
         }
+        let Some(open) = chain.open_run() else { return Ok(()) };
+        if open != base {
+            self.reapply_run(resetting, &open, 1)?;
+        }
+        let Some(ended) = ended.filter(|ended| ended.run == open) else { return Ok(()) };
+        self.reapply(resetting, resetting.kept(&open, ended.events().cloned()))
     }
 
-    /// Returns the last event of the run.
-    fn reapply_run(
-        &mut self,
-        resetting: &mut Resetting,
-        run: &RunKey,
-        first: i64,
-        end: i64,
-    ) -> Result<Option<HistoryEvent>, Fault> {
-        let (mut next, mut last) = (first, None);
+    /// From the event `first` on. The run is loaded.
+    fn reapply_run(&mut self, resetting: &mut Resetting, run: &RunKey, first: i64) -> Result<(), Fault> {
+        let (mut next, end) = (first, self.state(run).next_event_id());
         while next < end {
             for batch in self.batches(run, next..end)? {
-                let mut events = decode(run, &batch.bytes)?;
-                events.retain(|event| event.event_id >= first);
                 next = batch.next;
-                last = events.last().cloned().or(last);
-                self.reapply(resetting, run, events)?;
+                let events = decode(run, &batch.bytes)?.into_iter().filter(|event| event.event_id >= first);
+                self.reapply(resetting, resetting.kept(run, events))?;
             }
         }
-        Ok(last)
+        Ok(())
     }
 
-    fn reapply(&mut self, resetting: &mut Resetting, run: &RunKey, mut events: Vec<HistoryEvent>) -> Result<(), Fault> {
-        let (excluded, is_base) = (resetting.excluded, *run == resetting.base);
-        events.retain(|event| if is_base { excluded.keeps(event) } else { excluded.keeps_of_later_run(event) });
+    fn reapply(&mut self, resetting: &mut Resetting, events: Vec<HistoryEvent>) -> Result<(), Fault> {
         if events.is_empty() {
             return Ok(());
         }

@@ -12,6 +12,7 @@ mod backlog;
 mod batches;
 mod big;
 mod bound;
+mod chains;
 mod children;
 mod cold;
 mod costs;
