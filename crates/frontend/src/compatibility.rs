@@ -53,7 +53,11 @@ pub const TABLE: &[Row] = &[
     ("SignalWorkflowExecution", State::Complete, ""),
     ("RequestCancelWorkflowExecution", State::Complete, ""),
     ("TerminateWorkflowExecution", State::Complete, ""),
-    ("ResetWorkflowExecution", State::Complete, ""),
+    (
+        "ResetWorkflowExecution",
+        State::Complete,
+        "A shard reads long chains of later runs one at a time; beyond 64 that wait it answers `RESOURCE_EXHAUSTED`.",
+    ),
     (
         "UpdateWorkflowExecutionOptions",
         State::Complete,
@@ -166,7 +170,12 @@ pub const TABLE: &[Row] = &[
         "By close time, the newest first, with the queries of other lists but ORDER BY. A page may have fewer executions than were asked for.",
     ),
     ("GetSearchAttributes", State::Complete, ""),
-    ("CreateSchedule", State::Complete, "An action starts a workflow: there are no others."),
+    (
+        "CreateSchedule",
+        State::Complete,
+        "An action starts a workflow: there are no others. A spec is refused if the search for its next time takes more than \
+         ten million looks at its calendars and exclusions.",
+    ),
     (
         "DescribeSchedule",
         State::Complete,
@@ -181,7 +190,8 @@ pub const TABLE: &[Row] = &[
     (
         "ListScheduleMatchingTimes",
         State::Complete,
-        "A local time that the clock repeats is there twice in every time zone, as the API says.",
+        "A local time that the clock repeats is there twice in every time zone, as the API says. All times together have \
+         the looks that `CreateSchedule` allows for one; beyond that the call is refused.",
     ),
     ("DeleteSchedule", State::Complete, ""),
     ("ListSchedules", State::Complete, "Errors of queries as ListWorkflowExecutions."),

@@ -34,6 +34,7 @@ impl Calendar {
     pub(crate) fn new(spec: &StructuredCalendarSpec) -> Self {
         let mut years: Vec<i16> = spec.year.iter().flat_map(values).filter_map(|year| year.try_into().ok()).collect();
         years.sort_unstable();
+        years.dedup();
         Self {
             seconds: bits(&spec.second),
             minutes: bits(&spec.minute),
@@ -62,8 +63,8 @@ impl Calendar {
         })
     }
 
-    /// The first matching time from `from` on.
-    pub(crate) fn next(&self, from: DateTime) -> Option<DateTime> {
+    /// The first matching time from `from` on. `looks` counts the years, months and days on the way.
+    pub(crate) fn next(&self, from: DateTime, looks: &mut usize) -> Option<DateTime> {
         let fields = [self.seconds, self.minutes, self.hours, self.days_of_month, self.months, self.days_of_week];
         if fields.contains(&0) {
             return None;
@@ -71,6 +72,7 @@ impl Calendar {
         let mut date = from.date();
         let mut at = (from.hour(), from.minute(), from.second());
         while i32::from(date.year()) <= YEAR_MAX {
+            *looks += 1;
             let next = if !self.matches_year(date.year()) {
                 let year = self.years.iter().find(|year| **year > date.year())?;
                 Date::new(*year, 1, 1).ok()?
@@ -97,7 +99,7 @@ impl Calendar {
     }
 
     fn matches_year(&self, year: i16) -> bool {
-        self.years.is_empty() || self.years.contains(&year)
+        self.years.is_empty() || self.years.binary_search(&year).is_ok()
     }
 
     fn next_time_of_day(&self, (hour, minute, second): (i8, i8, i8)) -> Option<(i8, i8, i8)> {

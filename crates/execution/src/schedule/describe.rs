@@ -12,6 +12,7 @@ use temporalio_protos::temporal::api::workflowservice::v1 as wf;
 
 use super::spec;
 use super::state::State;
+use super::times::Times;
 use crate::Rejection;
 use crate::policy::search_attributes;
 use crate::stored::time;
@@ -55,9 +56,9 @@ impl State {
         };
         let (mut at, end) = (Timestamp::from_proto(start), Timestamp::from_proto(end));
         let mut response = wf::ListScheduleMatchingTimesResponse::default();
-        let Some(times) = &self.times else { return Ok(response) };
+        let Some(mut search) = self.times.as_deref().map(Times::search) else { return Ok(response) };
         while response.start_time.len() < MATCHING_TIMES_MAX {
-            let next = times.next(at).map_err(|fault| Rejection::InvalidArgument(fault.to_string()))?;
+            let next = search.next(at).map_err(|fault| Rejection::InvalidArgument(fault.to_string()))?;
             let Some(next) = next.filter(|next| next.actual <= end) else { break };
             response.start_time.push(next.actual.to_proto());
             at = next.actual;
@@ -139,13 +140,13 @@ impl State {
     }
 
     fn future_times(&self, count: usize) -> Vec<prost_types::Timestamp> {
-        let Some(times) = &self.times else { return Vec::new() };
+        let Some(mut search) = self.times.as_deref().map(Times::search) else { return Vec::new() };
         let remaining = usize::try_from(self.progress.remaining_actions).unwrap_or(0);
         let count = if self.schedule_state().limited_actions { count.min(remaining) } else { count };
         let updated = Timestamp::from_nanos(self.definition.update_time);
         let mut at = Timestamp::from_nanos(self.progress.processed_time);
         let next = || {
-            at = times.next(at).ok()??.actual;
+            at = search.next(at).ok()??.actual;
             Some(at)
         };
         std::iter::from_fn(next).filter(|time| *time >= updated).take(count).map(Timestamp::to_proto).collect()

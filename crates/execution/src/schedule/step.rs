@@ -9,6 +9,7 @@ use temporalio_protos::temporal::api::schedule::v1::{Schedule, SchedulePolicies,
 
 use super::command::{Decision, Reply};
 use super::state::{Change, State};
+use super::times::GivenUp;
 use crate::Limits;
 use crate::policy::duration;
 use crate::stored::{BufferedAction, ScheduleDefinition, ScheduleOutcome, ScheduleProgress, time};
@@ -69,9 +70,11 @@ impl<'a> Step<'a> {
         let Some(times) = self.state.times.clone() else { return };
         let window = duration::value(self.state.schedule().policies.as_ref().and_then(|p| p.catchup_window.as_ref()));
         let updated = Timestamp::from_nanos(self.state.definition.update_time);
-        let mut at = processed;
+        let (mut search, mut at) = (times.search(), processed);
         for looked in 0.. {
-            let Ok(Some(next)) = times.next(at) else { break };
+            let next = search.next(at);
+            self.has_more |= next == Err(GivenUp::TooCostly) && looked > 0;
+            let Ok(Some(next)) = next else { break };
             if next.actual > now {
                 break;
             }
@@ -99,13 +102,15 @@ impl<'a> Step<'a> {
         if !progress.starting.is_empty() && progress.buffered.len() >= BACKFILLED_PER_STEP_MAX {
             return;
         }
-        let mut left = BACKFILLED_PER_STEP_MAX;
+        let (mut search, mut left, mut is_first) = (times.search(), BACKFILLED_PER_STEP_MAX, true);
         while left > 0 && self.state.progress.buffered.len() < BUFFERED_MAX / 2 {
             let Some(backfill) = self.state.progress.backfills.first() else { return };
             let policy = backfill.overlap_policy();
             let at = |time: Option<&prost_types::Timestamp>| time.map_or(Timestamp::ZERO, Timestamp::from_proto);
             let (after, end) = (at(backfill.start_time.as_ref()), at(backfill.end_time.as_ref()));
-            match times.next(after) {
+            match search.next(after) {
+                // The next step has all its looks for this one.
+                Err(GivenUp::TooCostly) if !is_first => return,
                 Ok(Some(next)) if next.actual <= end => {
                     self.buffer(next.nominal, next.actual, policy, Origin::User);
                     self.progress().backfills[0].start_time = Some(next.actual.to_proto());
@@ -115,6 +120,7 @@ impl<'a> Step<'a> {
                     self.progress().backfills.remove(0);
                 }
             }
+            is_first = false;
         }
     }
 

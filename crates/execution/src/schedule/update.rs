@@ -13,7 +13,7 @@ use super::actions::started_by;
 use super::command::{Create, Reply};
 use super::spec;
 use super::step::{BUFFERED_MAX, Origin, Step};
-use super::times::Times;
+use super::times::{GivenUp, Times};
 use crate::policy::{duration, search_attributes};
 use crate::stored::{ScheduleDefinition, ScheduleProgress};
 use crate::{Kind as _, Rejection};
@@ -143,7 +143,10 @@ fn checked(step: &Step<'_>, schedule: Option<Schedule>, namespace: &str) -> Resu
     let mut schedule = schedule.unwrap_or_default();
     let invalid = |fault: String| Rejection::InvalidArgument(format!("Invalid schedule spec: {fault}"));
     let spec = spec::canonical(schedule.spec.take().unwrap_or_default()).map_err(invalid)?;
-    Times::new(&spec, String::new()).map_err(invalid)?;
+    // It would never act.
+    if let Err(fault @ GivenUp::TooCostly) = Times::new(&spec, String::new()).map_err(invalid)?.next(step.now) {
+        return Err(invalid(fault.to_string()));
+    }
     schedule.spec = Some(spec);
     let policies = schedule.policies.get_or_insert_default();
     if policies.overlap_policy() == ScheduleOverlapPolicy::Unspecified {

@@ -6,11 +6,18 @@ use std::time::Duration;
 use jiff::ToSpan as _;
 use prost::Message as _;
 use prost_reflect::{DescriptorPool, DynamicMessage};
-use temporalio_protos::temporal::api::schedule::v1::{Range, StructuredCalendarSpec};
+use temporalio_protos::temporal::api::enums::v1::ScheduleOverlapPolicy;
+use temporalio_protos::temporal::api::schedule::v1::{
+    BackfillRequest, Range, Schedule, ScheduleAction, SchedulePatch, StructuredCalendarSpec, schedule_action,
+};
+use temporalio_protos::temporal::api::workflow::v1::NewWorkflowExecutionInfo;
+use temporalio_protos::temporal::api::workflowservice::v1::CreateScheduleRequest;
 
 use super::super::spec::canonical;
-use super::super::text;
+use super::super::{Command, Create, State, text};
 use super::*;
+use crate::kind::Kind as _;
+use crate::{Limits, Rejection};
 
 /// Lines in pairs: a spec as text, and `= start (to the next time[-jitter])*`, all in milliseconds, with `.` for the
 /// end; or `! fault`. Made by the packages of the official server 1.32.1.
@@ -32,10 +39,12 @@ fn read(text: &str) -> ScheduleSpec {
 fn times_of(spec: &Times, expected: &str) -> String {
     let start: u64 = expected.split(' ').next().and_then(|start| start.parse().ok()).expect("a start");
     let mut text = start.to_string();
-    let mut at = Timestamp::from_millis(start);
+    let (mut at, mut search) = (Timestamp::from_millis(start), spec.search());
     for _ in expected.split(' ').skip(1) {
+        let next = search.next(at);
+        assert_eq!(next, spec.next(at), "a search that goes on, and a new one");
         // A search that is given up among exclusions is an end, too.
-        let Ok(Some(next)) = spec.next(at) else {
+        let Ok(Some(next)) = next else {
             text += " .";
             break;
         };
@@ -202,8 +211,109 @@ fn a_search_among_exclusions_ends() {
         ..ScheduleSpec::default()
     };
     let next = |spec: &ScheduleSpec| Times::new(spec, String::new()).expect("a spec").next(Timestamp::from_millis(0));
-    assert_eq!(next(&spec), Err(TooManyExclusions));
+    assert_eq!(next(&spec), Err(GivenUp::TooManyExclusions));
     spec.exclude_structured_calendar[0].year = all(1970, 1980);
     let year_1981 = Timestamp::from_millis(347_155_200_000);
     assert_eq!(next(&spec), Ok(Some(ActionTime { nominal: year_1981, actual: year_1981 })));
+}
+
+const EVERY_MINUTE: &str = "interval { interval { seconds: 60 } }";
+const NEVER: &str = r#"calendar { month: "2" day_of_month: "30" }"#;
+const ALL_EXCLUDED: &str = r#"exclude_calendar { second: "*" minute: "*" hour: "*" }"#;
+const IN_2027: Timestamp = Timestamp::from_millis(1_800_000_000_000);
+
+fn compiled(parts: &[&str]) -> Times {
+    Times::new(&canonical(read(&parts.join(" "))).expect("a spec"), String::new()).expect("a zone")
+}
+
+#[test]
+fn a_calendar_that_matches_seldom_is_not_asked_again_for_each_excluded_time() {
+    let looks = |parts: &[&str]| {
+        let times = compiled(parts);
+        let mut search = times.search();
+        assert_eq!(search.next(IN_2027), Ok(None));
+        search.looks
+    };
+    let plain = looks(&[EVERY_MINUTE, ALL_EXCLUDED]);
+    for seldom in [NEVER, r#"calendar { year: "2099" } timezone_name: "Europe/Berlin""#] {
+        assert!(looks(&[EVERY_MINUTE, ALL_EXCLUDED, seldom]) < plain + plain / 10, "{seldom}");
+    }
+}
+
+#[test]
+fn a_search_may_go_back() {
+    let times = compiled(&[r#"cron_string: "0 12 * * *""#]);
+    let mut search = times.search();
+    for days in [5, 0, 9, 9, 8] {
+        let at = IN_2027 + Duration::from_hours(24 * days);
+        assert_eq!(search.next(at), times.next(at));
+    }
+}
+
+#[test]
+fn a_search_has_so_many_looks_whatever_they_are_spent_on() {
+    let one_minute_a_month = [
+        "interval { interval { seconds: 120 } }",
+        r#"exclude_calendar { minute: "*" hour: "*" day_of_month: "2-31" }"#,
+        r#"exclude_calendar { minute: "*" hour: "1-23" } exclude_calendar { minute: "1-59" }"#,
+    ];
+    let (calendars, exclusions) = (NEVER.repeat(5000), ALL_EXCLUDED.repeat(1000));
+    for (parts, found) in
+        [(&one_minute_a_month[..], 10..100), (&[&calendars], 0..1), (&[EVERY_MINUTE, &exclusions], 0..1)]
+    {
+        let times = compiled(parts);
+        let (mut search, mut at, mut count) = (times.search(), IN_2027, 0);
+        let end = loop {
+            let next = search.next(at);
+            let Ok(Some(next)) = next else { break next };
+            (at, count) = (next.actual, count + 1);
+        };
+        assert!(end == Err(GivenUp::TooCostly) && found.contains(&count), "{end:?} after {count}");
+        assert!(search.looks < LOOKS_MAX + LOOKS_MAX / 100);
+    }
+}
+
+fn create(spec: &[&str], backfill_request: Vec<BackfillRequest>) -> Command {
+    let workflow = NewWorkflowExecutionInfo { workflow_id: "w".into(), ..Default::default() };
+    let action = Some(ScheduleAction { action: Some(schedule_action::Action::StartWorkflow(workflow)) });
+    let request = CreateScheduleRequest {
+        schedule_id: "s".into(),
+        schedule: Some(Schedule { spec: Some(read(&spec.join(" "))), action, ..Default::default() }),
+        initial_patch: Some(SchedulePatch { backfill_request, ..Default::default() }),
+        ..Default::default()
+    };
+    let [namespace_id, namespace, incarnation] = ["id", "ns", "0"].map(String::from);
+    Command::Create(Box::new(Create { namespace_id, namespace, incarnation, request }))
+}
+
+#[test]
+fn a_schedule_whose_first_time_is_too_costly_is_refused() {
+    let command = create(&[EVERY_MINUTE, &ALL_EXCLUDED.repeat(1000)], Vec::new());
+    let refused = State::default().decide(command, IN_2027, &Limits::default()).err();
+    assert!(matches!(&refused, Some(Rejection::InvalidArgument(why)) if why.contains("takes too long")), "{refused:?}");
+}
+
+#[test]
+fn a_backfill_is_given_up_only_for_what_it_costs_itself() {
+    // Each day until 2026 takes 1,200 looks: those from 2005 on are just within the bound.
+    let years = r#"exclude_calendar { second: "*" minute: "*" hour: "*" year: "2000-2025" }"#;
+    let ballast = r#"exclude_calendar { hour: "23" second: "1" }"#.repeat(1200);
+    let backfill = |days_before: u64| {
+        let end = Timestamp::from_millis(1_767_225_600_000);
+        BackfillRequest {
+            start_time: Some((end - Duration::from_hours(24 * days_before)).to_proto()),
+            end_time: Some(end.to_proto()),
+            overlap_policy: ScheduleOverlapPolicy::AllowAll.into(),
+        }
+    };
+    let mut command = create(&[EVERY_MINUTE, years, &ballast], [7600, 9000, 7600].map(backfill).into());
+    let (mut state, mut left) = (State::default(), Vec::new());
+    for seconds in 0..3 {
+        let decision = state.decide(command, IN_2027 + Duration::from_secs(seconds), &Limits::default());
+        decision.expect("it is not refused").changes.iter().for_each(|change| state.apply(change));
+        left.push(state.progress.backfills.len());
+        command = Command::Wake;
+    }
+    assert_eq!(left, [2, 1, 0]);
+    assert_eq!(state.progress.buffered.len() + state.progress.starting.len(), 2);
 }
