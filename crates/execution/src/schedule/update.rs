@@ -58,6 +58,7 @@ pub(crate) fn create(step: &mut Step<'_>, command: Create) -> Result<Reply, Reje
     };
     check_size(step, &definition)?;
     step.define(definition);
+    check_cost(step)?;
     *step.progress() = ScheduleProgress {
         processed_time: now,
         conflict_token: CONFLICT_TOKEN_INITIAL,
@@ -95,6 +96,7 @@ pub(crate) fn update(step: &mut Step<'_>, request: wf::UpdateScheduleRequest) ->
     };
     check_size(step, &definition)?;
     step.define(definition);
+    check_cost(step)?;
     step.progress().remaining_actions = remaining_actions;
     step.changed();
     // Older times of the new spec are none: even with all of its jitter they would be past.
@@ -138,15 +140,23 @@ fn apply_patch(step: &mut Step<'_>, patch: SchedulePatch) {
     }
 }
 
+/// Of the schedule as it was just defined. One whose next time cannot be found would never act.
+fn check_cost(step: &Step<'_>) -> Result<(), Rejection> {
+    match step.state.times.as_ref().map(|times| times.next(step.now)) {
+        Some(Err(fault @ GivenUp::TooCostly)) => Err(invalid_spec(fault)),
+        _ => Ok(()),
+    }
+}
+
+fn invalid_spec(fault: impl std::fmt::Display) -> Rejection {
+    Rejection::InvalidArgument(format!("Invalid schedule spec: {fault}"))
+}
+
 /// The schedule as it is kept: its spec compiled, its defaults written out.
 fn checked(step: &Step<'_>, schedule: Option<Schedule>, namespace: &str) -> Result<Schedule, Rejection> {
     let mut schedule = schedule.unwrap_or_default();
-    let invalid = |fault: String| Rejection::InvalidArgument(format!("Invalid schedule spec: {fault}"));
-    let spec = spec::canonical(schedule.spec.take().unwrap_or_default()).map_err(invalid)?;
-    // It would never act.
-    if let Err(fault @ GivenUp::TooCostly) = Times::new(&spec, String::new()).map_err(invalid)?.next(step.now) {
-        return Err(invalid(fault.to_string()));
-    }
+    let spec = spec::canonical(schedule.spec.take().unwrap_or_default()).map_err(invalid_spec)?;
+    Times::new(&spec, String::new()).map_err(invalid_spec)?;
     schedule.spec = Some(spec);
     let policies = schedule.policies.get_or_insert_default();
     if policies.overlap_policy() == ScheduleOverlapPolicy::Unspecified {

@@ -282,7 +282,7 @@ fn create(spec: &[&str], backfill_request: Vec<BackfillRequest>) -> Command {
         initial_patch: Some(SchedulePatch { backfill_request, ..Default::default() }),
         ..Default::default()
     };
-    let [namespace_id, namespace, incarnation] = ["id", "ns", "0"].map(String::from);
+    let [namespace_id, namespace, incarnation] = ["11111111-2222-3333-4444-555555555555", "ns", "0"].map(String::from);
     Command::Create(Box::new(Create { namespace_id, namespace, incarnation, request }))
 }
 
@@ -291,6 +291,12 @@ fn a_schedule_whose_first_time_is_too_costly_is_refused() {
     let command = create(&[EVERY_MINUTE, &ALL_EXCLUDED.repeat(1000)], Vec::new());
     let refused = State::default().decide(command, IN_2027, &Limits::default()).err();
     assert!(matches!(&refused, Some(Rejection::InvalidArgument(why)) if why.contains("takes too long")), "{refused:?}");
+}
+
+#[test]
+fn a_schedule_with_jitter_is_created() {
+    let command = create(&[EVERY_MINUTE, "jitter { seconds: 10 }"], Vec::new());
+    assert_eq!(State::default().decide(command, IN_2027, &Limits::default()).err(), None);
 }
 
 #[test]
