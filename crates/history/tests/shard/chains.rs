@@ -7,11 +7,14 @@ use std::time::Duration;
 
 use api::Error;
 use futures_util::future::{Either, join_all, select};
+use storage::{Batch, Kv as _};
 use temporalio_protos::temporal::api::history::v1::history_event::Attributes;
 
+use crate::big::HISTORY_TABLE;
 use crate::client::{Client, QUEUE, complete_workflow};
 use crate::reset_children::continue_as_new;
 use crate::resets::{delete, reset};
+use crate::retention::keys;
 use crate::world::World;
 
 const RUNS: usize = 200;
@@ -149,5 +152,47 @@ fn of_too_many_long_chains_at_once_some_are_told_to_come_back() {
             refused.len() == 6 && refused.iter().all(|error| matches!(error, Error::ResourceExhausted { .. })),
             "{refused:?}"
         );
+    });
+}
+
+#[test]
+fn chains_that_nobody_asks_for_again_give_way_to_later_ones() {
+    let mut world = world();
+    let run_ids = chain(&world);
+    // Room for the signals of one chain, and not for those of all.
+    world.config.limits.history_size_bytes_max = 32 << 10;
+    let bases = &run_ids[..8];
+    world.live(async |life| {
+        let client = &life.client;
+        client.describe("w").await.unwrap();
+        let all = join_all(bases.iter().map(|base| reset(client, "w", base, FORK, base)));
+        drop(select(all, Box::pin(client.describe("w"))).await);
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        for (base, is_kept) in [(&bases[7], true), (&bases[0], false)] {
+            let before = world.counts.event_reads.load(Ordering::Relaxed);
+            reset(client, "w", base, FORK, base).await.unwrap();
+            let reads = world.counts.event_reads.load(Ordering::Relaxed) - before;
+            assert_eq!(reads < RUNS / 10, is_kept, "{reads} reads");
+        }
+    });
+}
+
+#[test]
+fn a_damaged_run_in_the_chain_fails_the_reset_and_changes_nothing() {
+    let world = world();
+    let run_ids = chain(&world);
+    world.live(async |life| {
+        let current = async || life.client.describe("w").await.unwrap().workflow_execution_info.unwrap();
+        let before = current().await;
+        let (mut damage, named) = (Batch::default(), run_ids[RUNS / 2].as_bytes());
+        for key in keys(life).into_iter().filter(|key| key[2] == HISTORY_TABLE) {
+            if life.kv.get(&key).unwrap().unwrap().windows(named.len()).any(|part| part == named) {
+                damage.put(key, &b"no events"[..]);
+            }
+        }
+        life.kv.write(damage).unwrap();
+        let failed = reset(&life.client, "w", &run_ids[0], FORK, "r").await;
+        assert!(matches!(&failed, Err(Error::Internal(why)) if why.contains("cannot be read")), "{failed:?}");
+        assert_eq!(current().await, before);
     });
 }
