@@ -128,8 +128,7 @@ impl Dispatch {
 
     /// The same for one that has come back from its sticky queue.
     pub(super) fn push_returned(&mut self, run: &RunKey, task: WorkflowTaskRef, tasks_max: usize) {
-        // The run may have ceased to be sticky while its task waited there.
-        if task.normal_queue.is_some() && !Planted::ForgetDeserted.is_on() {
+        if !Planted::ForgetDeserted.is_on() {
             self.deserted.note(QueueKey::of(run, &Task::Workflow(task.clone())), tasks_max * QUEUES_PER_TASK);
         }
         self.push(run, &for_normal_queue(task), tasks_max);

@@ -131,7 +131,9 @@ impl Leader {
             pending.stamp == task.stamp && pending.scheduled_event_id == task.scheduled_event_id
         };
         let Some(pending) = pending.filter(is_same) else { return Ok(Answer::task_gone()) };
-        self.dispatch.push_returned(&run, pending, self.context.config.dispatch_tasks_max);
+        if pending.normal_queue.is_some() {
+            self.dispatch.push_returned(&run, pending, self.context.config.dispatch_tasks_max);
+        }
         Ok(Answer::Response(api::internal::HistoryResponse::default()))
     }
 

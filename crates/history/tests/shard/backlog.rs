@@ -7,10 +7,9 @@ use std::time::Duration;
 use api::internal::TaskKind;
 use temporalio_protos::temporal::api::common::v1::Priority;
 use temporalio_protos::temporal::api::enums::v1::EventType;
-use temporalio_protos::temporal::api::workflowservice::v1::RespondWorkflowTaskCompletedRequest;
 use tokio::time::timeout;
 
-use crate::client::{QUEUE, complete_workflow, sticky};
+use crate::client::{QUEUE, complete_workflow};
 use crate::world::{Life, World};
 
 /// Of each of the two shards.
@@ -212,9 +211,7 @@ fn tasks_of_a_worker_that_is_gone_come_back_once_and_join_the_backlog() {
         for number in 0..STICKY {
             client.start(&format!("sticky-{number}")).await;
             let task = client.poll_workflow(QUEUE).await;
-            let answer =
-                RespondWorkflowTaskCompletedRequest { sticky_attributes: sticky("gone"), ..Default::default() };
-            client.complete_with(&task, answer).await.unwrap();
+            client.complete_sticky(&task, "gone").await;
         }
         start(life, "w", BACKLOG, 0).await;
         for number in 0..STICKY {

@@ -211,6 +211,13 @@ impl Client {
         self.complete_with(task, wf::RespondWorkflowTaskCompletedRequest { commands, ..Default::default() }).await
     }
 
+    /// Without commands; the next task is to come on this queue.
+    pub(crate) async fn complete_sticky(&self, task: &wf::PollWorkflowTaskQueueResponse, queue: &str) {
+        let request =
+            wf::RespondWorkflowTaskCompletedRequest { sticky_attributes: sticky(queue), ..Default::default() };
+        self.complete_with(task, request).await.unwrap();
+    }
+
     pub(crate) async fn fail(&self, task: &wf::PollWorkflowTaskQueueResponse) -> Result<(), Error> {
         let token = WorkflowTaskToken::decode(&task.task_token[..]).unwrap();
         let workflow_id = token.workflow_id.clone();

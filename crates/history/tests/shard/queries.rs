@@ -12,7 +12,7 @@ use temporalio_protos::temporal::api::enums::v1::{
 use temporalio_protos::temporal::api::query::v1::{WorkflowQuery, WorkflowQueryResult};
 use temporalio_protos::temporal::api::workflowservice::v1 as wf;
 
-use crate::client::{Client, QUEUE, complete_workflow, execution, sticky};
+use crate::client::{Client, QUEUE, complete_workflow, execution};
 use crate::world::World;
 
 fn payloads(data: &str) -> Option<Payloads> {
@@ -47,9 +47,7 @@ fn an_idle_run_is_asked_directly_sticky_queue_first() {
         let client = &life.client;
         client.start("w").await;
         let task = client.poll_workflow(QUEUE).await;
-        let completion =
-            wf::RespondWorkflowTaskCompletedRequest { sticky_attributes: sticky("mine"), ..Default::default() };
-        client.complete_with(&task, completion).await.unwrap();
+        client.complete_sticky(&task, "mine").await;
         life.matching.answer_queries(|partition, task| {
             assert!(partition.sticky && partition.task_queue == "mine");
             assert_eq!(task.history.unwrap().events, [], "the worker has all that it needs");

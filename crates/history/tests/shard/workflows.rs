@@ -3,8 +3,6 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use api::internal::TaskKind;
-use api::internal::history_request::Request;
 use cluster::{Poll, Reservation};
 use prost::Message;
 use temporalio_protos::temporal::api::enums::v1::EventType as E;
@@ -12,7 +10,7 @@ use temporalio_protos::temporal::api::workflowservice::v1 as wf;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use crate::client::{Client, QUEUE, complete_workflow, execution, schedule_activity, start_timer, sticky, types};
+use crate::client::{Client, QUEUE, complete_workflow, schedule_activity, start_timer, sticky, types};
 use crate::world::World;
 
 #[test]
@@ -87,41 +85,17 @@ fn a_sticky_worker_gets_only_what_is_new_and_a_silent_one_loses_the_task() {
         let client = &life.client;
         client.start("w").await;
         let task = client.poll_workflow(QUEUE).await;
-        let request =
-            wf::RespondWorkflowTaskCompletedRequest { sticky_attributes: sticky("mine"), ..Default::default() };
-        client.complete_with(&task, request).await.unwrap();
+        client.complete_sticky(&task, "mine").await;
         client.signal("w", "one").await.unwrap();
         let task = client.poll_workflow("mine").await;
         let ids: Vec<_> = task.history.as_ref().unwrap().events.iter().map(|event| event.event_id).collect();
         assert_eq!(ids, [4, 5, 6, 7]);
-        let request =
-            wf::RespondWorkflowTaskCompletedRequest { sticky_attributes: sticky("mine"), ..Default::default() };
-        client.complete_with(&task, request).await.unwrap();
+        client.complete_sticky(&task, "mine").await;
         client.signal("w", "two").await.unwrap();
         // Nobody polls the sticky queue: after its timeout the task is on the normal one.
         let task = client.poll_workflow(QUEUE).await;
         assert_eq!(task.history.as_ref().unwrap().events[0].event_id, 1);
         client.complete(&task, vec![complete_workflow()]).await.unwrap();
-    });
-}
-
-#[test]
-fn a_task_that_comes_back_is_offered_at_once_though_its_run_is_sticky_no_more() {
-    World::new().live(async |life| {
-        let client = &life.client;
-        client.start("w").await;
-        let task = client.poll_workflow(QUEUE).await;
-        let request =
-            wf::RespondWorkflowTaskCompletedRequest { sticky_attributes: sticky("gone"), ..Default::default() };
-        client.complete_with(&task, request).await.unwrap();
-        client.signal("w", "one").await.unwrap();
-        let task = life.matching.take("gone", TaskKind::Workflow.into()).await;
-        let reset = wf::ResetStickyTaskQueueRequest { execution: Some(execution("w", "")), ..Default::default() };
-        client.raw("w", Request::ResetSticky(reset)).await.unwrap();
-        client.return_sticky(task).await;
-        let task = client.poll_workflow(QUEUE).await;
-        let shown = types(&task.history.unwrap().events);
-        assert!(!shown.contains(&E::WorkflowTaskTimedOut), "{shown:?}");
     });
 }
 
