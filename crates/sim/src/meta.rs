@@ -38,7 +38,7 @@ const QUICK: &[Planted] = &[
 ];
 /// Seeds that have found what the first ones do not: they are tried before the others.
 const HINTS: &[(Planted, u64)] =
-    &[(Planted::ForgetFence, 29), (Planted::VoteTooSoon, 34), (Planted::ReadUncommitted, 134)];
+    &[(Planted::ForgetFence, 90), (Planted::VoteTooSoon, 34), (Planted::ReadUncommitted, 134)];
 /// Seeds whose trace is compared with itself.
 const REPEATED_SEEDS: [u64; 3] = [1, 2, 3];
 
