@@ -29,11 +29,13 @@ pub struct Parsed {
     pub limit: Option<Place>,
 }
 
-/// A condition.
+/// A condition. Only parentheses, signs and `NOT` make it deeper, and their depth is bounded: it may be walked by recursion.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Tree {
-    And(Box<Self>, Box<Self>),
-    Or(Box<Self>, Box<Self>),
+    /// Two or more.
+    And(Vec<Self>),
+    /// Two or more.
+    Or(Vec<Self>),
     Not(Box<Self>),
     Compare {
         left: Operand,

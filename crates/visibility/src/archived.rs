@@ -13,6 +13,7 @@ use crate::document::Document;
 use crate::list::PAGE_BYTES_MAX;
 use crate::query::Query;
 use crate::service::shown;
+use crate::turn::Turn;
 
 /// Executions read at a time.
 const READ: usize = 256;
@@ -49,14 +50,19 @@ pub(crate) async fn list(
         if found.is_empty() {
             return Ok(response(executions, String::new()));
         }
+        let (mut places, mut documents) = (Vec::new(), Vec::new());
         for closed in found {
             let info = WorkflowExecutionInfo::decode(closed.info);
-            let document = Document { info: info.map_err(|error| Error::Internal(error.to_string()))? };
+            documents.push(Document { info: info.map_err(|error| Error::Internal(error.to_string()))? });
+            places.push(closed.place);
+        }
+        let matching = query.filter.matching(&Vec::from_iter(&documents), &mut Turn::new()).await;
+        for (row, (place, document)) in places.into_iter().zip(documents).enumerate() {
             if earliest.is_some_and(|earliest| document.close_nanos() < Some(earliest)) {
                 return Ok(response(executions, String::new()));
             }
-            after = closed.place;
-            if query.filter.matches(&document) {
+            after = place;
+            if matching.has(row) {
                 bytes += document.info.encoded_len();
                 executions.push(shown(document.info, custom));
                 if executions.len() >= size || bytes >= PAGE_BYTES_MAX {

@@ -19,8 +19,8 @@ mod runs;
 mod segment;
 mod shelf;
 
+mod narrow;
 mod part;
-mod plan;
 mod recent;
 mod select;
 mod view;

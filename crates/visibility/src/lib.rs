@@ -5,7 +5,10 @@
 
 mod query;
 
+mod condition;
 mod filter;
+mod marks;
+mod turn;
 mod words;
 
 mod document;

@@ -31,9 +31,6 @@ pub(crate) struct Place {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct BadToken;
 
-/// A page that is shown every document.
-pub(crate) type Page<'a> = Ranking<'a, Document>;
-
 /// Keeps what belongs on one page out of all that it is shown.
 pub(crate) struct Ranking<'a, T> {
     query: &'a Query,
@@ -44,14 +41,6 @@ pub(crate) struct Ranking<'a, T> {
     last: Option<Place>,
     /// There is a next page, however few this one has.
     is_cut: bool,
-}
-
-impl Page<'_> {
-    pub(crate) fn offer(&mut self, document: Document) {
-        if self.query.filter.matches(&document) {
-            self.put(Place::of(&document, self.query), || document);
-        }
-    }
 }
 
 impl<'a, T> Ranking<'a, T> {
@@ -252,10 +241,9 @@ impl<'a> Counts<'a> {
         Self { query, total: 0, groups: BTreeMap::new() }
     }
 
-    pub(crate) fn offer(&mut self, document: &Document) {
-        if self.query.filter.matches(document) {
-            self.add(self.query.group_by.as_ref().and_then(|field| document.value(field)), 1);
-        }
+    /// One more matches.
+    pub(crate) fn add_one(&mut self, document: &Document) {
+        self.add(self.query.group_by.as_ref().and_then(|field| document.value(field)), 1);
     }
 
     /// So many match and have this value of what is grouped by.

@@ -5,14 +5,18 @@ mod duration;
 mod fault;
 mod values;
 
+use std::ops::Bound::{Excluded, Included, Unbounded};
+
 use base::condition::{self, Operand, Place, Term, Tree};
 use base::{AttributeType, CustomAttributes, builtin_attribute};
 
 use fault::Fault;
 
+use crate::condition::{Condition, Set, Test};
 use crate::document::Field;
-use crate::filter::{Comparison, Filter};
+use crate::filter::Filter;
 use crate::value::Value;
+use crate::words::Words;
 
 /// The attribute that hides what is no workflow of the user.
 pub(crate) const NAMESPACE_DIVISION: &str = "TemporalNamespaceDivision";
@@ -20,12 +24,15 @@ const SCHEDULE_ID: &str = "ScheduleId";
 const RESERVED_PREFIX: &str = "Temporal";
 const LOW_CARDINALITY_PREFIX: &str = "TemporalLowCardinalityKeyword";
 
+/// In all texts that a query searches for. Each is compared with every word of a value, without a pause.
+const WORDS_MAX: usize = 10_000;
+
 /// What was asked for.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Query {
     pub(crate) filter: Filter,
     pub(crate) group_by: Option<Field>,
-    /// Each with whether it descends.
+    /// Each once, with whether it descends.
     pub(crate) order_by: Vec<(Field, bool)>,
 }
 
@@ -63,10 +70,10 @@ impl Query {
             let expected = "no LIMIT: the size of a page is asked for beside the query";
             return Err(Fault::unsupported("'LIMIT' clause").at(place).expected(expected));
         }
-        let mut converter = Converter { custom, mentions_division: false };
+        let mut converter = Converter { custom, mentions_division: false, words_left: WORDS_MAX };
         let mut filter = match &parsed.condition {
-            Some(tree) => converter.condition(tree)?,
-            None => Filter::All,
+            Some(tree) => converter.filter(tree, true)?,
+            None => Filter::All(Vec::new()),
         };
         let group_by = converter.group_by(&parsed.group_by)?;
         let mut order_by = Vec::new();
@@ -76,10 +83,13 @@ impl Query {
                 let fault = Fault::unsupported("unable to sort by search attribute type Text");
                 return Err(fault.at(&operand.place).expected("a search attribute of another type"));
             }
-            order_by.push((column.field, *descends));
+            // A second time it would decide nothing.
+            if order_by.iter().all(|(field, _)| *field != column.field) {
+                order_by.push((column.field, *descends));
+            }
         }
         if !converter.mentions_division {
-            filter = Filter::And(Box::new(hidden()), Box::new(filter));
+            filter = Filter::All(vec![hidden(), filter]);
         }
         Ok(Self { filter, group_by, order_by })
     }
@@ -87,27 +97,32 @@ impl Query {
 
 /// What a query that does not ask for divisions must not see.
 fn hidden() -> Filter {
-    Filter::IsNull { field: Field::Attribute(NAMESPACE_DIVISION.to_owned(), AttributeType::Keyword), negated: false }
+    let field = Field::Attribute(NAMESPACE_DIVISION.to_owned(), AttributeType::Keyword);
+    Filter::One(Condition { field, test: Test::IsNull, wanted: true })
 }
 
 struct Converter<'a> {
     custom: &'a CustomAttributes,
     mentions_division: bool,
+    words_left: usize,
 }
 
 impl Converter<'_> {
-    fn condition(&mut self, tree: &Tree) -> Result<Filter, Fault> {
+    /// What finds the executions for which `tree` is `wanted`, and not unknown.
+    fn filter(&mut self, tree: &Tree, wanted: bool) -> Result<Filter, Fault> {
+        let one = |(field, test), negated: bool| Ok(Filter::One(Condition { field, test, wanted: wanted != negated }));
         match tree {
-            Tree::And(left, right) => {
-                Ok(Filter::And(Box::new(self.condition(left)?), Box::new(self.condition(right)?)))
+            Tree::And(parts) | Tree::Or(parts) => {
+                let parts = parts.iter().map(|part| self.filter(part, wanted)).collect::<Result<_, _>>()?;
+                Ok(if matches!(tree, Tree::And(_)) == wanted { Filter::all(parts) } else { Filter::any(parts) })
             }
-            Tree::Or(left, right) => Ok(Filter::Or(Box::new(self.condition(left)?), Box::new(self.condition(right)?))),
-            Tree::Not(inner) => Ok(Filter::Not(Box::new(self.condition(inner)?))),
+            Tree::Not(inner) => self.filter(inner, !wanted),
             Tree::Compare { left, operator, operator_place, right } => {
-                self.comparison(left, operator, operator_place, right)
+                let negated = matches!(*operator, "!=" | "not in" | "not starts_with");
+                one(self.comparison(left, operator, operator_place, right)?, negated)
             }
-            Tree::Between { left, negated, from, to } => self.between(left, *negated, from, to),
-            Tree::IsNull { left, negated } => Ok(Filter::IsNull { field: self.column(left)?.field, negated: *negated }),
+            Tree::Between { left, negated, from, to } => one(self.between(left, from, to)?, *negated),
+            Tree::IsNull { left, negated } => one((self.column(left)?.field, Test::IsNull), *negated),
             Tree::IsOther { left } => {
                 self.column(left)?;
                 let fault = Fault::invalid("'IS' operator can only be used as 'IS NULL' or 'IS NOT NULL'");
@@ -123,7 +138,7 @@ impl Converter<'_> {
         }
     }
 
-    fn between(&mut self, left: &Operand, negated: bool, from: &Operand, to: &Operand) -> Result<Filter, Fault> {
+    fn between(&mut self, left: &Operand, from: &Operand, to: &Operand) -> Result<(Field, Test), Fault> {
         let column = self.column(left)?;
         let ranges = [AttributeType::Datetime, AttributeType::Double, AttributeType::Int, AttributeType::Keyword];
         if !ranges.contains(&column.kind) {
@@ -135,44 +150,49 @@ impl Converter<'_> {
             return Err(fault.at(&left.place).expected("a search attribute of type Datetime, Double, Int or Keyword"));
         }
         let (from, to) = (values::single(from, &column)?, values::single(to, &column)?);
-        Ok(Filter::Between { field: column.field, negated, from, to })
+        Ok((column.field, Test::Between(Included(from), Included(to))))
     }
 
+    /// Without the negation that the operator may have.
     fn comparison(
         &mut self,
         left: &Operand,
         operator: &'static str,
         operator_place: &Place,
         right: &Operand,
-    ) -> Result<Filter, Fault> {
+    ) -> Result<(Field, Test), Fault> {
         let column = self.column(left)?;
         let check = || check_operator(&column, operator).map_err(|fault| fault.at(operator_place));
         if let Term::List(operands) = &right.term {
             let values: Vec<Value> =
                 operands.iter().map(|operand| values::single(operand, &column)).collect::<Result<_, _>>()?;
             check()?;
-            return Ok(Filter::In { field: column.field, negated: operator == "not in", values });
+            return Ok((column.field, Test::In(Set::of(values))));
         }
         let value = values::single(right, &column)?;
         check()?;
-        let field = column.field;
-        if matches!(operator, "starts_with" | "not starts_with") {
-            let Value::Text(prefix) = value else {
+        let test = match (operator, value) {
+            ("starts_with" | "not starts_with", Value::Text(prefix)) => Test::StartsWith(prefix),
+            ("starts_with" | "not starts_with", _) => {
                 let fault =
                     Fault::invalid(format_args!("right-hand side of \"{operator}\" operator must be a literal string"));
                 return Err(fault.at(&right.place).expected("a text in quotes"));
-            };
-            return Ok(Filter::StartsWith { field, negated: operator == "not starts_with", prefix });
-        }
-        let comparison = match operator {
-            "=" => Comparison::Equal,
-            "!=" => Comparison::NotEqual,
-            "<" => Comparison::Less,
-            "<=" => Comparison::LessOrEqual,
-            ">" => Comparison::Greater,
-            _ => Comparison::GreaterOrEqual,
+            }
+            ("=" | "!=", Value::Text(text)) if column.kind == AttributeType::Text => {
+                Test::Has(Words::asked(&text, &mut self.words_left).ok_or_else(|| {
+                    let fault = Fault::invalid(format_args!("too many words for search attribute {}", column.alias));
+                    fault
+                        .at(&right.place)
+                        .expected(format_args!("at most {WORDS_MAX} in all texts that are searched for"))
+                })?)
+            }
+            ("=" | "!=", value) => Test::In(Set::of(vec![value])),
+            ("<", value) => Test::Between(Unbounded, Excluded(value)),
+            ("<=", value) => Test::Between(Unbounded, Included(value)),
+            (">", value) => Test::Between(Excluded(value), Unbounded),
+            (_, value) => Test::Between(Included(value), Unbounded),
         };
-        Ok(Filter::Compare { field, comparison, value })
+        Ok((column.field, test))
     }
 
     fn group_by(&mut self, operands: &[Operand]) -> Result<Option<Field>, Fault> {

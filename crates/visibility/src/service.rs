@@ -22,16 +22,16 @@ use temporalio_protos::temporal::api::workflow::v1::WorkflowExecutionInfo;
 use temporalio_protos::temporal::api::workflowservice::v1::{
     CountWorkflowExecutionsResponse, ListWorkflowExecutionsResponse, count_workflow_executions_response,
 };
-use tokio::task::yield_now;
 use tokio::time::{Instant, sleep};
 
 use crate::archived;
 use crate::document::Document;
 use crate::index::{Found, Index, ShelfError, View};
-use crate::list::{BadToken, Counts, Page, Ranking};
+use crate::list::{BadToken, Counts, Place, Ranking};
 use crate::query::Query;
 use crate::rows::{Rows, Run};
-use crate::share::Share;
+use crate::share::{Share, bytes_of};
+use crate::turn::{Turn, until};
 
 /// Before others are asked in the place of a node that is lost.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
@@ -50,7 +50,7 @@ pub struct Service {
 #[derive(Clone)]
 struct Asked {
     namespace_id: String,
-    query: Query,
+    query: Arc<Query>,
     ask: Ask,
     cells: Vec<CellRange>,
     may_cut: bool,
@@ -127,42 +127,48 @@ impl Service {
     }
 
     async fn found(&self, asked: &Asked) -> Result<Share, Error> {
-        let view = self.index.view(&asked.namespace_id);
-        if let Ask::List(list) = &asked.ask {
-            return match view {
-                Some(view) => self.listed(asked, list, &view).await,
-                None => self.listed_slowly(asked, list).await,
-            };
-        }
+        let (view, turn) = (self.index.view(&asked.namespace_id), &mut Turn::new());
+        let share = async {
+            match (&asked.ask, &view) {
+                (Ask::List(list), Some(view)) => self.listed(asked, list, view, turn).await,
+                (Ask::List(list), None) => self.listed_slowly(asked, list, turn).await,
+                (_, view) => self.counted(asked, view.as_ref(), turn).await,
+            }
+        };
+        until(asked.deadline, share).await
+    }
+
+    async fn counted(&self, asked: &Asked, view: Option<&View>, turn: &mut Turn) -> Result<Share, Error> {
         let mut counts = Counts::new(&asked.query);
         match view {
             Some(view) => {
                 for piece in 0..view.pieces() {
-                    let counted = view.count(piece, &asked.query, &asked.cells, &mut counts);
+                    let counted = view.count(piece, &asked.query, &asked.cells, &mut counts, turn).await;
                     counted.map_err(|error| self.unreadable(error))?;
-                    asked.pause().await?;
+                    turn.pause().await;
                 }
             }
-            None => self.each(asked, |document| counts.offer(&document)).await?,
+            None => self.each_matching(asked, turn, |document| counts.add_one(&document)).await?,
         }
         Ok(Share::counted(counts))
     }
 
-    async fn listed(&self, asked: &Asked, list: &ListExecutions, view: &View) -> Result<Share, Error> {
+    async fn listed(&self, asked: &Asked, list: &ListExecutions, view: &View, turn: &mut Turn) -> Result<Share, Error> {
         let mut page: Ranking<'_, Found> = asked.page(list)?;
         for piece in 0..view.pieces() {
-            let listed = view.list(piece, &asked.query, &asked.cells, &mut page);
+            let listed = view.list(piece, &asked.query, &asked.cells, &mut page, turn).await;
             listed.map_err(|error| self.unreadable(error))?;
-            asked.pause().await?;
+            turn.pause().await;
         }
         let listed = page.first().into_iter().map(|(place, found)| {
             let Found { workflow_id, run_id } = found;
             let info = self.rows.get(&Run { namespace_id: asked.namespace_id.clone(), workflow_id, run_id })?;
-            // It may have changed a moment ago.
-            let document = info.map(|info| Document { info }).filter(|document| asked.query.filter.matches(document));
-            Ok((place, document.map(|document| document.info)))
+            Ok((place, info.map(|info| Document { info })))
         });
-        Share::listed(listed, asked.may_cut)
+        let mut share = Share::listed(listed, asked.may_cut)?;
+        // They may have changed a moment ago.
+        share.narrow(&asked.query.filter, turn).await;
+        Ok(share)
     }
 
     /// Asked again, there is an answer without the index.
@@ -171,28 +177,39 @@ impl Service {
         error.into()
     }
 
-    async fn listed_slowly(&self, asked: &Asked, list: &ListExecutions) -> Result<Share, Error> {
-        let mut page: Page<'_> = asked.page(list)?;
-        self.each(asked, |document| page.offer(document)).await?;
-        Share::listed(page.first().into_iter().map(|(place, document)| Ok((place, Some(document.info)))), asked.may_cut)
+    async fn listed_slowly(&self, asked: &Asked, list: &ListExecutions, turn: &mut Turn) -> Result<Share, Error> {
+        let mut page = asked.page(list)?;
+        self.each_matching(asked, turn, |document| page.put(Place::of(&document, &asked.query), || Some(document)))
+            .await?;
+        Share::listed(page.first().into_iter().map(Ok), asked.may_cut)
     }
 
     /// Looks at every row of the namespace.
-    async fn each(&self, asked: &Asked, mut visit: impl FnMut(Document)) -> Result<(), Error> {
+    async fn each_matching(
+        &self,
+        asked: &Asked,
+        turn: &mut Turn,
+        mut visit: impl FnMut(Document),
+    ) -> Result<(), Error> {
         let mut cursor = None;
         loop {
             let page = self.rows.page(Some(&asked.namespace_id), cursor)?;
-            for (run, info) in page.rows {
+            let rows = page.rows.into_iter().filter(|(run, _)| {
                 let cell = cell_of(&run.namespace_id, &run.workflow_id);
-                if asked.cells.iter().any(|cells| cells.contains(cell)) {
-                    visit(Document { info });
-                }
-            }
+                asked.cells.iter().any(|cells| cells.contains(cell))
+            });
+            let documents: Vec<Document> = rows.map(|(_, info)| Document { info }).collect();
+            let matching = asked.query.filter.matching(&Vec::from_iter(&documents), turn).await;
+            documents
+                .into_iter()
+                .enumerate()
+                .filter(|(row, _)| matching.has(*row))
+                .for_each(|(_, document)| visit(document));
             cursor = page.next;
             if cursor.is_none() {
                 return Ok(());
             }
-            asked.pause().await?;
+            turn.pause().await;
         }
     }
 }
@@ -210,15 +227,6 @@ impl Asked {
             .map_err(|BadToken| Error::InvalidArgument("invalid page token".to_owned()))
     }
 
-    /// Lets others run.
-    async fn pause(&self) -> Result<(), Error> {
-        if Instant::now() >= self.deadline {
-            return Err(Error::DeadlineExceeded);
-        }
-        yield_now().await;
-        Ok(())
-    }
-
     /// The public response.
     fn response(&self, shares: Vec<Share>, custom: &CustomAttributes) -> Result<Vec<u8>, Error> {
         if let Ask::List(list) = &self.ask {
@@ -228,11 +236,11 @@ impl Asked {
                 if is_cut && let Some((last, _)) = listed.last() {
                     page.cut_behind(last);
                 }
-                listed.into_iter().for_each(|(place, info)| page.put(place, || info));
+                listed.into_iter().for_each(|(place, document)| page.put(place, || document));
             }
-            page.cut_by(|info| info.as_ref().map_or(0, Message::encoded_len));
+            page.cut_by(|document| bytes_of(document.as_ref()));
             let (executions, next_page_token) = page.finish();
-            let executions = executions.into_iter().flatten().map(|info| shown(info, custom)).collect();
+            let executions = executions.into_iter().flatten().map(|document| shown(document.info, custom)).collect();
             return Ok(ListWorkflowExecutionsResponse { executions, next_page_token }.encode_to_vec());
         }
         let mut counts = Counts::new(&self.query);
@@ -264,11 +272,13 @@ impl VisibilityService for Service {
             Query::parse(&request.query, &custom).map_err(|error| Error::InvalidArgument(error.to_string()))?
         };
         if let Ask::Archived(list) = &ask {
-            return archived::list(&self.archives, &request.namespace_id, &query, list, &custom, deadline).await;
+            let page = archived::list(&self.archives, &request.namespace_id, &query, list, &custom, deadline);
+            return until(deadline, page).await;
         }
         let is_whole = request.cells.is_empty();
         let cells = if is_whole { vec![CellRange { start: 0, end: CELLS }] } else { ranges(&request.cells) };
         let may_cut = is_whole || request.may_cut;
+        let query = Arc::new(query);
         let asked = Asked { namespace_id: request.namespace_id.clone(), query, ask, cells, may_cut, deadline };
         if is_whole {
             let shares = self.shares(&asked, &request).await?;
@@ -313,10 +323,10 @@ mod tests {
     use temporalio_protos::temporal::api::common::v1::WorkflowExecution;
 
     use super::*;
-    use crate::list::{PAGE_BYTES_MAX, Place};
+    use crate::list::PAGE_BYTES_MAX;
 
     fn asked(list: &ListExecutions) -> Asked {
-        let (query, ask, deadline) = (Query::all(), Ask::List(list.clone()), Instant::now());
+        let (query, ask, deadline) = (Arc::new(Query::all()), Ask::List(list.clone()), Instant::now());
         Asked { namespace_id: String::new(), query, ask, cells: Vec::new(), may_cut: true, deadline }
     }
 
@@ -342,7 +352,7 @@ mod tests {
                         ..Default::default()
                     };
                     let document = Document { info };
-                    page.put(Place::of(&document, &asked.query), || Some(document.info));
+                    page.put(Place::of(&document, &asked.query), || Some(document));
                 }
                 let share = Share::listed(page.first().into_iter().map(Ok), may_cut).expect("nothing is read");
                 Share::decode(share.encode(), &asked.query).expect("a share")
@@ -361,7 +371,9 @@ mod tests {
     fn a_page_goes_no_further_than_a_share_that_was_cut() {
         let place = |number: i128| Place { keys: Vec::new(), close: None, start: -number, run_id: String::new() };
         let share = |numbers: [i128; 2], is_cut| Share {
-            listed: numbers.map(|number| (place(number), Some(WorkflowExecutionInfo::default()))).into(),
+            listed: numbers
+                .map(|number| (place(number), Some(Document { info: WorkflowExecutionInfo::default() })))
+                .into(),
             is_cut,
             ..Share::default()
         };

@@ -5,10 +5,13 @@ use api::internal::{CountedGroup, ListedExecution, VisibilityShare, counted_grou
 use prost::Message;
 use temporalio_protos::temporal::api::workflow::v1::WorkflowExecutionInfo;
 
+use crate::document::Document;
+use crate::filter::Filter;
 use crate::list::{Counts, Group, PAGE_BYTES_MAX, Place};
 use crate::query::Query;
+use crate::turn::Turn;
 
-type Listed = (Place, Option<WorkflowExecutionInfo>);
+type Listed = (Place, Option<Document>);
 
 /// See the module.
 #[derive(Debug, Default)]
@@ -34,18 +37,27 @@ impl Share {
     ) -> Result<Self, Error> {
         let (mut listed, mut bytes) = (Vec::new(), 0);
         while (bytes < PAGE_BYTES_MAX || !may_cut)
-            && let Some((place, info)) = first.next().transpose()?
+            && let Some((place, document)) = first.next().transpose()?
         {
-            bytes += info.as_ref().map_or(0, Message::encoded_len);
-            listed.push((place, info));
+            bytes += bytes_of(document.as_ref());
+            listed.push((place, document));
         }
         Ok(Self { listed, is_cut: first.len() > 0, ..Self::default() })
     }
 
+    /// Leaves only the place of what does not match.
+    pub(crate) async fn narrow(&mut self, filter: &Filter, turn: &mut Turn) {
+        let documents: Vec<&Document> = self.listed.iter().filter_map(|(_, document)| document.as_ref()).collect();
+        let matching = filter.matching(&documents, turn).await;
+        for (row, (_, document)) in self.listed.iter_mut().filter(|(_, document)| document.is_some()).enumerate() {
+            document.take_if(|_| !matching.has(row));
+        }
+    }
+
     pub(crate) fn encode(self) -> VisibilityShare {
-        let executions = self.listed.into_iter().map(|(place, info)| ListedExecution {
+        let executions = self.listed.into_iter().map(|(place, document)| ListedExecution {
             place: place.encode().into(),
-            execution: info.map(|info| info.encode_to_vec().into()),
+            execution: document.map(|document| document.info.encode_to_vec().into()),
         });
         let groups = self.groups.into_iter().map(|(group, count)| CountedGroup {
             group: Some(match group {
@@ -67,7 +79,7 @@ impl Share {
         let listed = share.executions.into_iter().map(|listed| {
             let place = Place::decode(&listed.place, query.order_by.len()).ok_or_else(|| unreadable("a place"))?;
             let info = listed.execution.map(WorkflowExecutionInfo::decode).transpose();
-            Ok((place, info.map_err(|_| unreadable("an execution"))?))
+            Ok((place, info.map_err(|_| unreadable("an execution"))?.map(|info| Document { info })))
         });
         let groups = share.groups.into_iter().filter_map(|group| {
             let key = match group.group? {
@@ -83,4 +95,9 @@ impl Share {
             groups: groups.collect(),
         })
     }
+}
+
+/// What it takes of a page.
+pub(crate) fn bytes_of(document: Option<&Document>) -> usize {
+    document.map_or(0, |document| document.info.encoded_len())
 }

@@ -3,6 +3,8 @@
 //! What is asked is found when one of its parts is: a word, whatever the case; the beginning
 //! of one, as in `order*`; or a phrase, in double quotes: words that follow each other.
 
+use std::borrow::Cow;
+
 /// What is looked for in texts.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Words {
@@ -18,16 +20,19 @@ struct Part {
 }
 
 impl Words {
-    pub(crate) fn asked(text: &str) -> Self {
+    /// Its words are taken from those that a query has `left`. None: it has more.
+    pub(crate) fn asked(text: &str, left: &mut usize) -> Option<Self> {
+        *left = left.checked_sub(words(text).take(*left + 1).count())?;
         let mut parts = Vec::new();
         // Every second piece is between quotes; one that is not closed is no phrase.
-        let pieces: Vec<&str> = text.split('"').collect();
-        for (index, piece) in pieces.iter().enumerate() {
-            if index % 2 == 1 && index + 1 < pieces.len() {
-                parts.push(Part { words: words(piece).collect(), is_prefix: piece.ends_with('*') });
+        let mut pieces = text.split('"').enumerate().peekable();
+        while let Some((index, piece)) = pieces.next() {
+            if index % 2 == 1 && pieces.peek().is_some() {
+                let words: Vec<String> = words(piece).map(Cow::into_owned).collect();
+                parts.extend((!words.is_empty()).then(|| Part { words, is_prefix: piece.ends_with('*') }));
                 continue;
             }
-            let mut rest = *piece;
+            let mut rest = piece;
             while let Some(start) = rest.find(char::is_alphanumeric) {
                 rest = &rest[start..];
                 let end = rest.find(|character: char| !character.is_alphanumeric()).unwrap_or(rest.len());
@@ -36,29 +41,30 @@ impl Words {
                 rest = behind;
             }
         }
-        parts.retain(|part| !part.words.is_empty());
-        Self { parts }
+        Some(Self { parts })
     }
 
     pub(crate) fn are_in(&self, text: &str) -> bool {
-        let present: Vec<String> = words(text).collect();
+        let present: Vec<Cow<'_, str>> = words(text).collect();
         self.parts.iter().any(|part| present.windows(part.words.len()).any(|window| part.is_at(window)))
     }
 }
 
 impl Part {
-    fn is_at(&self, window: &[String]) -> bool {
+    fn is_at(&self, window: &[Cow<'_, str>]) -> bool {
         let last = self.words.len() - 1;
-        let fits = |(index, (asked, found)): (usize, (&String, &String))| {
+        let fits = |(index, (asked, found)): (usize, (&String, &Cow<'_, str>))| {
             asked == found || self.is_prefix && index == last && found.starts_with(asked.as_str())
         };
         self.words.iter().zip(window).enumerate().all(fits)
     }
 }
 
-fn words(text: &str) -> impl Iterator<Item = String> {
-    let split = text.split(|character: char| !character.is_alphanumeric());
-    split.filter(|word| !word.is_empty()).map(str::to_lowercase)
+/// In lower case.
+fn words(text: &str) -> impl Iterator<Item = Cow<'_, str>> {
+    let is_lower = |word: &str| word.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit());
+    let split = text.split(|character: char| !character.is_alphanumeric()).filter(|word| !word.is_empty());
+    split.map(move |word| if is_lower(word) { word.into() } else { word.to_lowercase().into() })
 }
 
 #[cfg(test)]
@@ -85,7 +91,7 @@ mod tests {
             ("\"order-18\"", false),
             ("\"\" *", false),
         ] {
-            assert_eq!(Words::asked(asked).are_in(text), found, "{asked}");
+            assert_eq!(Words::asked(asked, &mut 3).expect("few").are_in(text), found, "{asked}");
         }
     }
 }

@@ -47,6 +47,8 @@ pub(crate) enum Part {
     Pages,
     /// A reset to the first of many runs, beside other calls.
     Chains,
+    /// Lists and counts with long or costly queries, beside other calls.
+    Searches,
     /// Inputs of a megabyte, as fast as they are taken.
     Payloads,
     /// Three nodes whose disks are slow, or of which one hangs.
@@ -103,6 +105,7 @@ pub(crate) fn bench(parts: &[Part], pairs: u32, binary: Option<PathBuf>) -> Resu
             Part::Crowds => ("crowds.py", None),
             Part::Pages => ("pages.py", None),
             Part::Chains => ("chains.py", None),
+            Part::Searches => ("searches.py", None),
             Part::Payloads => ("payloads.py", None),
             Part::Disks => {
                 shell::need("cc", "--version", &["gcc", "libc6-dev"])?;
@@ -115,7 +118,7 @@ pub(crate) fn bench(parts: &[Part], pairs: u32, binary: Option<PathBuf>) -> Resu
             }
             Part::Open => ("aging.py", Some("open".into())),
         };
-        let needs_sdk = matches!(part, Part::Chains);
+        let needs_sdk = matches!(part, Part::Chains | Part::Searches);
         let mut python = Command::new(if needs_sdk { e2e::python_environment()? } else { "python3".into() });
         python.arg(shell::root().join("e2e/python").join(script)).arg(&binary).arg(pairs.to_string()).args(argument);
         shell::run(python.current_dir(&charts))?;

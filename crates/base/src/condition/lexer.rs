@@ -2,6 +2,10 @@
 
 use super::Place;
 
+/// A token takes some hundred bytes on its way into a tree, and may be one byte of a request.
+const TOKENS_MAX: usize = 200_000;
+pub(super) const FEWER_TOKENS: &str = "a shorter query: it may have 200,000 words, values and signs";
+
 #[derive(Clone, PartialEq, Debug)]
 pub(super) enum Token {
     /// A bare word: a keyword or a name.
@@ -16,6 +20,8 @@ pub(super) enum Token {
     End,
     /// Nothing that begins a token, or a text without an end. Nothing follows.
     Garbage(String),
+    /// The one behind [`TOKENS_MAX`]; nothing follows it.
+    TooMany,
 }
 
 impl Token {
@@ -23,7 +29,7 @@ impl Token {
     pub(super) fn shown(&self) -> &str {
         match self {
             Self::Word(text) | Self::Quoted(text) | Self::Text(text) | Self::Number(text) | Self::Garbage(text) => text,
-            Self::Sign(_) | Self::End => "",
+            Self::Sign(_) | Self::End | Self::TooMany => "",
         }
     }
 
@@ -49,6 +55,7 @@ pub(super) fn tokens(text: &str) -> Vec<Placed> {
     let mut rest = after_blank(text);
     while let Some(first) = rest.chars().next() {
         let (token, length) = match first {
+            _ if tokens.len() == TOKENS_MAX => (Token::TooMany, 0),
             '\'' | '"' => text_literal(rest, first),
             '`' => quoted(rest),
             '0'..='9' => number(rest),
@@ -56,9 +63,9 @@ pub(super) fn tokens(text: &str) -> Vec<Placed> {
             _ => sign(rest),
         };
         let start = text.len() - rest.len();
-        let is_garbage = matches!(token, Token::Garbage(_));
+        let is_last = matches!(token, Token::Garbage(_) | Token::TooMany);
         tokens.push(Placed { token, place: start..start + length });
-        if is_garbage {
+        if is_last {
             return tokens;
         }
         rest = after_blank(&rest[length..]);

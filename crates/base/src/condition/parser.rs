@@ -8,7 +8,7 @@
 //!  operand := ( or ) | name | text | number | name(operand, ..) | arithmetic with them
 //! ```
 
-use super::lexer::{Placed, Token, tokens};
+use super::lexer::{FEWER_TOKENS, Placed, Token, tokens};
 use super::{Malformed, Operand, Parsed, Place, Term, Tree};
 
 /// A request must not exhaust the stack.
@@ -131,11 +131,11 @@ impl<'a> Parser<'a> {
         Malformed {
             place: Some(place.clone()),
             near: if is_keyword { near.to_lowercase() } else { near.to_owned() },
-            // A text without an end reaches to that of the query, which one character need not.
-            expected: if matches!(token, Token::Garbage(_)) && self.opens_quote(place) {
-                "the closing quote of this text"
-            } else {
-                expected
+            expected: match token {
+                // A text without an end reaches to that of the query, which one character need not.
+                Token::Garbage(_) if self.opens_quote(place) => "the closing quote of this text",
+                Token::TooMany => FEWER_TOKENS,
+                _ => expected,
             },
         }
     }
@@ -150,19 +150,28 @@ impl<'a> Parser<'a> {
     }
 
     fn or(&mut self) -> Result<Tree, Malformed> {
-        let mut tree = self.and()?;
-        while self.takes("or") {
-            tree = Tree::Or(Box::new(tree), Box::new(self.and()?));
-        }
-        Ok(tree)
+        self.joined("or", Self::and, Tree::Or)
     }
 
     fn and(&mut self) -> Result<Tree, Malformed> {
-        let mut tree = self.not()?;
-        while self.takes("and") {
-            tree = Tree::And(Box::new(tree), Box::new(self.not()?));
+        self.joined("and", Self::not, Tree::And)
+    }
+
+    fn joined(
+        &mut self,
+        keyword: &str,
+        part: fn(&mut Self) -> Result<Tree, Malformed>,
+        join: fn(Vec<Tree>) -> Tree,
+    ) -> Result<Tree, Malformed> {
+        let first = part(self)?;
+        if !self.peek().is(keyword) {
+            return Ok(first);
         }
-        Ok(tree)
+        let mut parts = vec![first];
+        while self.takes(keyword) {
+            parts.push(part(self)?);
+        }
+        Ok(join(parts))
     }
 
     fn not(&mut self) -> Result<Tree, Malformed> {
@@ -276,7 +285,7 @@ impl<'a> Parser<'a> {
             Token::Word(name) | Token::Quoted(name) => Term::Column(name),
             Token::Text(text) => Term::Text(text),
             Token::Number(number) => Term::Number(number),
-            Token::Sign(_) | Token::End | Token::Garbage(_) => return Err(self.malformed(A_VALUE)),
+            Token::Sign(_) | Token::End | Token::Garbage(_) | Token::TooMany => return Err(self.malformed(A_VALUE)),
         };
         self.take();
         match term {
@@ -369,15 +378,15 @@ mod tests {
         let text = "a NOT IN (1, -x) OR (f(b) <= 'c' + 1) LIMIT 3";
         let parsed = parse(text).unwrap();
         assert_eq!(parsed.limit.map(|place| &text[place]), Some("LIMIT"));
-        let Some(Tree::Or(left, right)) = parsed.condition else { panic!("no alternative") };
+        let Some(Tree::Or(parts)) = parsed.condition else { panic!("no alternative") };
         let shown = |tree: Tree| match tree {
             Tree::Compare { left, operator_place, right, .. } => {
                 [left.place, operator_place, right.place].map(|place| &text[place])
             }
             _ => panic!("no comparison"),
         };
-        assert_eq!(shown(*left), ["a", "NOT IN", "(1, -x)"]);
-        assert_eq!(shown(*right), ["f(b)", "<=", "'c' + 1"]);
+        let parts: Vec<_> = parts.into_iter().map(shown).collect();
+        assert_eq!(parts, [["a", "NOT IN", "(1, -x)"], ["f(b)", "<=", "'c' + 1"]]);
     }
 
     #[test]
@@ -400,6 +409,27 @@ mod tests {
     fn depth_is_bounded() {
         for deep in ["(".repeat(10_000), "not ".repeat(10_000), format!("a = {}1", "-".repeat(10_000))] {
             assert!(parse(&deep).is_err());
+        }
+    }
+
+    #[test]
+    fn a_long_condition_is_not_a_deep_one() {
+        let Tree::Or(parts) = condition(&["a = 1 AND b = 2"; 25_000].join(" OR ")) else { panic!("no alternative") };
+        assert_eq!(parts.len(), 25_000);
+        let Tree::And(parts) = condition(&["a = 1"; 50_000].join(" AND ")) else { panic!("no conjunction") };
+        assert_eq!(parts.len(), 50_000);
+    }
+
+    #[test]
+    fn length_is_bounded() {
+        let list = |values: usize| format!("a NOT IN ({})", vec!["1"; values].join(","));
+        assert!(parse(&list(99_998)).is_ok(), "it has 200,000 tokens");
+        for long in [list(99_998) + ";", list(1_000_000)] {
+            let mark = parse(&long).unwrap_err().marked(&long);
+            assert!(
+                mark.ends_with("^ expected a shorter query: it may have 200,000 words, values and signs"),
+                "{mark}"
+            );
         }
     }
 }

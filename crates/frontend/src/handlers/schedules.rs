@@ -160,10 +160,7 @@ fn within_division(query: &str) -> Result<String, Error> {
 
 fn columns(tree: &Tree, names: &mut Vec<String>) {
     let operand = match tree {
-        Tree::And(left, right) | Tree::Or(left, right) => {
-            columns(left, names);
-            return columns(right, names);
-        }
+        Tree::And(parts) | Tree::Or(parts) => return parts.iter().for_each(|part| columns(part, names)),
         Tree::Not(inner) => return columns(inner, names),
         Tree::Compare { left, .. }
         | Tree::Between { left, .. }

@@ -12,6 +12,9 @@ use base::Timestamp;
 use temporalio_protos::temporal::api::enums::v1::WorkerStatus;
 use temporalio_protos::temporal::api::worker::v1::WorkerHeartbeat;
 
+/// Each may be asked of every worker, while heartbeats wait.
+const COMPARISONS_MAX: usize = 1000;
+
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Text {
     InstanceKey,
@@ -46,8 +49,8 @@ enum Operator {
 /// A condition that can be asked of a worker.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Condition {
-    And(Box<Condition>, Box<Condition>),
-    Or(Box<Condition>, Box<Condition>),
+    And(Vec<Condition>),
+    Or(Vec<Condition>),
     Text {
         column: Text,
         operator: Operator,
@@ -84,7 +87,7 @@ pub(super) struct Query(Option<Condition>);
 
 impl Query {
     /// # Errors
-    /// It is no condition.
+    /// It is no condition, or too long a one.
     pub(super) fn parse(text: &str) -> Result<Self, Error> {
         if text.is_empty() {
             return Ok(Self(None));
@@ -94,7 +97,13 @@ impl Query {
         if lower.starts_with("where ") || lower.starts_with("select ") {
             return Err(Error::InvalidArgument(format!("invalid filter: {trimmed}")));
         }
-        meaning::parse(trimmed).map(|condition| Self(Some(condition)))
+        let condition = meaning::parse(trimmed)?;
+        match condition.comparisons() {
+            ..=COMPARISONS_MAX => Ok(Self(Some(condition))),
+            count => Err(Error::InvalidArgument(format!(
+                "query has {count} comparisons; one for workers may have {COMPARISONS_MAX}"
+            ))),
+        }
     }
 
     pub(super) fn matches(&self, heartbeat: &WorkerHeartbeat) -> bool {
@@ -103,10 +112,17 @@ impl Query {
 }
 
 impl Condition {
+    fn comparisons(&self) -> usize {
+        match self {
+            Self::And(parts) | Self::Or(parts) => parts.iter().map(Self::comparisons).sum(),
+            _ => 1,
+        }
+    }
+
     fn holds(&self, heartbeat: &WorkerHeartbeat) -> Result<bool, NoAnswer> {
         match self {
-            Self::And(left, right) => Ok(left.holds(heartbeat)? && right.holds(heartbeat)?),
-            Self::Or(left, right) => Ok(left.holds(heartbeat)? || right.holds(heartbeat)?),
+            Self::And(parts) => parts.iter().try_fold(true, |all, part| Ok(all && part.holds(heartbeat)?)),
+            Self::Or(parts) => parts.iter().try_fold(false, |any, part| Ok(any || part.holds(heartbeat)?)),
             Self::Text { column, operator, value } => compare_text(&column.of(heartbeat), *operator, value),
             Self::TextIsNull { column, negated } => Ok(column.of(heartbeat).is_empty() != *negated),
             // A time that was not told compares as the beginning of time.

@@ -174,3 +174,13 @@ fn deep_conditions_are_refused_before_the_stack_ends() {
     let query = "not ".repeat(100_000);
     assert!(Query::parse(&query).is_err());
 }
+
+#[test]
+fn long_conditions_are_answered_or_refused() {
+    let any = |count: usize| vec!["TaskQueue = 'none'"; count - 1].join(" OR ") + " OR TaskQueue IS NOT NULL";
+    assert_eq!(count(&any(1000)), count("TaskQueue IS NOT NULL"));
+    for long in [1001, 40_000] {
+        let error = count(&any(long)).expect_err("too long");
+        assert!(error.ends_with(&format!("query has {long} comparisons; one for workers may have 1000")), "{error}");
+    }
+}

@@ -1,20 +1,24 @@
 //! A column of numbers or times, where some rows have none.
 
 use std::cmp::Ordering;
-use std::ops::{BitOr, Range};
+use std::ops::Range;
 
 use api::internal::IndexColumn;
 use base::AttributeType;
 
-use super::packed::{self, Packed};
+use super::packed::Packed;
 use super::texts::Chosen;
-use crate::filter::Filter;
+use crate::condition::Condition;
+use crate::marks::{BLOCK_WORDS, Marks};
 use crate::value::Value;
 
 /// Nearly all times are of whole milliseconds.
 const MILLISECOND: u64 = 1_000_000;
 /// Numbers beyond it are as good as it: times after the year 2116.
 const MAX: i64 = i64::MAX / 2;
+
+/// Each is a pass over the column. More of them are slower than to look up each row.
+pub(super) const SPANS_MAX: usize = 8;
 
 /// Row by row `base + scale * (packed - 1)`; nothing where `packed` is 0. Cheap to clone.
 #[derive(Clone, Debug, Default)]
@@ -82,14 +86,13 @@ impl Numbers {
         Chosen { codes: self.packed.clone(), table }
     }
 
-    /// The rows for which a condition on this column is `wanted`: neither the other nor
-    /// unknown.
-    pub(super) fn spans(&self, condition: &Filter, kind: AttributeType, wanted: bool) -> Spans {
+    /// The rows that meet a condition on this column.
+    pub(super) fn spans(&self, condition: &Condition) -> Spans {
         let last = MAX.abs_diff(self.base) / self.scale.max(1) + 1;
-        let value = |packed| self.value(packed, kind);
+        let value = |packed| self.value(packed, condition.field.kind());
         // Whatever the condition is, its answer changes only at its constants.
         let mut cuts = vec![1];
-        for constant in condition.constants() {
+        for constant in condition.test.constants() {
             let compared = |packed| value(packed).and_then(|value| value.compared(constant));
             cuts.push(first_not(last, |packed| compared(packed).is_some_and(Ordering::is_lt)));
             cuts.push(first_not(last, |packed| compared(packed).is_some_and(Ordering::is_le)));
@@ -97,12 +100,12 @@ impl Numbers {
         cuts.sort_unstable();
         cuts.dedup();
         let mut spans: Vec<(u64, u64)> = Vec::new();
-        if condition.holds_of(None) == Some(wanted) {
+        if condition.is_met(None) {
             spans.push((0, 0));
         }
         for (index, &start) in cuts.iter().enumerate() {
             let end = cuts.get(index + 1).map_or(last, |next| next - 1);
-            if start > end || condition.holds_of(value(start).as_ref()) != Some(wanted) {
+            if start > end || !condition.is_met(value(start).as_ref()) {
                 continue;
             }
             match spans.last_mut() {
@@ -134,16 +137,15 @@ pub(super) fn number_of(value: &Value) -> Option<i64> {
 }
 
 impl Spans {
-    /// All rows, or none at all; none: neither.
-    pub(super) fn constant(&self) -> Option<bool> {
-        if self.spans.is_empty() { Some(false) } else { None }
-    }
-
-    pub(super) fn mark(&self, words: Range<usize>, found: &mut [u64]) {
-        let Some((first, others)) = self.spans.split_first() else { return found.fill(0) };
-        self.packed.mark_span(words.clone(), found, *first);
-        for span in others {
-            packed::join(found, |also| self.packed.mark_span(words.clone(), also, *span), BitOr::bitor);
-        }
+    /// Keeps the rows that are among these.
+    pub(super) fn narrow(&self, rows: &mut Marks) {
+        rows.keep_marked(|words, found| {
+            found.fill(0);
+            for span in &self.spans {
+                let also = &mut [0; BLOCK_WORDS][..found.len()];
+                self.packed.mark_span(words.clone(), also, *span);
+                found.iter_mut().zip(also).for_each(|(word, also)| *word |= *also);
+            }
+        });
     }
 }

@@ -1,15 +1,9 @@
-//! Unsigned numbers, one per row, in as few bytes as the largest of them needs; and rows as
-//! bits.
+//! Unsigned numbers, one per row, in as few bytes as the largest of them needs.
 
 use std::ops::Range;
 
 use api::internal::PackedNumbers;
 use bytes::Bytes;
-
-/// The rows that are looked at together: a query stops between two blocks.
-pub(super) const BLOCK_WORDS: usize = 64;
-/// One bit per row.
-pub(super) type Block = [u64; BLOCK_WORDS];
 
 /// See the module.
 #[derive(Clone, Debug, Default)]
@@ -128,28 +122,10 @@ fn bits(bytes: &[u8; 64]) -> u64 {
     bits.enumerate().fold(0, |word, (at, bits)| word | bits << (8 * at))
 }
 
-/// Joins what is found with what `mark` finds in the same rows.
-pub(super) fn join(found: &mut [u64], mark: impl FnOnce(&mut [u64]), join: impl Fn(u64, u64) -> u64) {
-    let mut also: Block = [0; BLOCK_WORDS];
-    let also = &mut also[..found.len()];
-    mark(also);
-    found.iter_mut().zip(also).for_each(|(word, also)| *word = join(*word, *also));
-}
-
-/// The places of the bits that are set, ascending.
-pub(super) fn ones(words: impl IntoIterator<Item = u64>) -> impl Iterator<Item = usize> {
-    words.into_iter().enumerate().flat_map(|(index, mut left)| {
-        std::iter::from_fn(move || {
-            let bit = left.trailing_zeros() as usize;
-            left &= left.wrapping_sub(1);
-            (bit < 64).then_some(index * 64 + bit)
-        })
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::marks::Marks;
 
     #[test]
     fn numbers_of_every_width_come_back_and_are_found() {
@@ -160,7 +136,9 @@ mod tests {
             assert_eq!((0..numbers.len()).map(|row| packed.get(row)).collect::<Vec<_>>(), numbers);
             let mut found = vec![0; numbers.len().div_ceil(64)];
             let words = found.len();
-            let rows = |found: &[u64]| ones(found.to_vec()).filter(|row| *row < numbers.len()).collect::<Vec<_>>();
+            let rows = |found: &[u64]| {
+                Marks::of_words(found.to_vec()).from(0).filter(|row| *row < numbers.len()).collect::<Vec<_>>()
+            };
             let expected = |passes: &dyn Fn(u64) -> bool| {
                 (0..numbers.len()).filter(|row| passes(numbers[*row])).collect::<Vec<_>>()
             };

@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
-use super::packed::{BLOCK_WORDS, Block, ones};
-use super::plan::Plan;
 use super::runs::RunName;
 use super::shelf::Stored;
+use crate::marks::Marks;
 
 /// See the module.
 #[derive(Clone, Debug)]
@@ -22,10 +21,7 @@ impl Part {
     /// None of `alive`: all rows are.
     pub(super) fn new(stored: Stored, alive: Option<Vec<u64>>) -> Self {
         let rows = stored.rows();
-        let mut all = vec![u64::MAX; rows.div_ceil(64)];
-        if let Some(last) = all.last_mut().filter(|_| !rows.is_multiple_of(64)) {
-            *last = (1 << (rows % 64)) - 1;
-        }
+        let all = Marks::all(rows).into_words();
         let alive = alive.filter(|alive| alive.len() == all.len()).unwrap_or(all);
         let dead = rows - alive.iter().map(|word| word.count_ones() as usize).sum::<usize>().min(rows);
         Self { stored: Arc::new(stored), alive: Arc::new(alive), dead, is_changed: false }
@@ -64,38 +60,8 @@ impl Part {
         self.stored.runs.find(name).is_some_and(|row| self.is_alive(row))
     }
 
-    /// The matching rows from `first` on, ascending, looked for a block at a time.
-    pub(super) fn matching<'a>(&'a self, plan: &'a Plan, first: usize) -> impl Iterator<Item = usize> + 'a {
-        let blocks = (first / 64..self.alive.len()).step_by(BLOCK_WORDS);
-        let rows = blocks.flat_map(move |start| ones(self.block(plan, start)).map(move |row| start * 64 + row));
-        rows.skip_while(move |row| *row < first)
-    }
-
-    /// Shows all matching rows, ascending: where there are many, a loop is several times as fast as an iterator.
-    pub(super) fn each(&self, plan: &Plan, mut see: impl FnMut(usize)) {
-        for start in (0..self.alive.len()).step_by(BLOCK_WORDS) {
-            for (index, mut left) in self.block(plan, start).into_iter().enumerate() {
-                while left != 0 {
-                    see((start + index) * 64 + left.trailing_zeros() as usize);
-                    left &= left - 1;
-                }
-            }
-        }
-    }
-
-    /// How many rows match.
-    pub(super) fn count(&self, plan: &Plan) -> i64 {
-        let blocks = (0..self.alive.len()).step_by(BLOCK_WORDS).map(|start| self.block(plan, start));
-        blocks.flatten().map(|word| i64::from(word.count_ones())).sum()
-    }
-
-    /// The matching rows of one block.
-    fn block(&self, plan: &Plan, start: usize) -> Block {
-        let words = start..(start + BLOCK_WORDS).min(self.alive.len());
-        let mut block: Block = [0; BLOCK_WORDS];
-        let found = &mut block[..words.len()];
-        plan.mark(words.clone(), found);
-        found.iter_mut().zip(&self.alive[words]).for_each(|(word, alive)| *word &= *alive);
-        block
+    /// The rows that are alive.
+    pub(super) fn marks(&self) -> Marks {
+        Marks::of_words(self.alive.to_vec())
     }
 }

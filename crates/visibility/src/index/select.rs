@@ -5,35 +5,36 @@ use std::cmp::Ordering;
 use base::AttributeType;
 
 use super::numbers::Numbers;
-use super::part::Part;
-use super::plan::Plan;
 use super::segment::{Segment, is_number, own_of};
 use super::texts::{self, Texts};
 use crate::document::Field;
 use crate::list::{Place, by_key};
+use crate::marks::Marks;
 use crate::query::Query;
+use crate::turn::Turn;
 use crate::value::Value;
 
 /// The first `count` matching rows behind `after`, in the order of the query. In the usual order, row
 /// `first` would be the first of them.
-pub(super) fn first_rows(
-    (part, segment): (&Part, &Segment),
-    plan: &Plan,
+pub(super) async fn first_rows(
+    (segment, matching): (&Segment, &Marks),
     query: &Query,
     (after, first): (Option<&Place>, usize),
     count: usize,
+    turn: &mut Turn,
 ) -> Vec<usize> {
     if query.order_by.is_empty() {
         // Rows are in this order.
-        return part.matching(plan, first).take(count).collect();
+        return matching.from(first).take(count).collect();
     }
-    let after = |index: usize| after.map(|after| after.keys[index].as_ref());
-    let keys = query.order_by.iter().enumerate();
-    let keys: Vec<Key> =
-        keys.map(|(index, (field, descends))| Key::new(segment, field, *descends, after(index))).collect();
+    let mut keys = Vec::new();
+    for (index, (field, descends)) in query.order_by.iter().enumerate() {
+        keys.push(Key::new(segment, field, *descends, after.map(|after| after.keys[index].as_ref())));
+        turn.step().await;
+    }
     let order = |left: &usize, right: &usize| {
-        let orderings = keys.iter().map(|key| key.rank(*left).cmp(&key.rank(*right)));
-        orderings.fold(Ordering::Equal, Ordering::then).then(left.cmp(right))
+        let mut orderings = keys.iter().map(|key| key.rank(*left).cmp(&key.rank(*right)));
+        orderings.find(|ordering| ordering.is_ne()).unwrap_or_else(|| left.cmp(right))
     };
     let is_behind = |row: usize| match keys.iter().map(|key| key.to_after(row)).find(|ordering| ordering.is_ne()) {
         Some(ordering) => ordering.is_gt(),
@@ -41,7 +42,7 @@ pub(super) fn first_rows(
     };
     let mut best: Vec<usize> = Vec::new();
     let mut last = None;
-    part.each(plan, |row| {
+    matching.each(|row| {
         if !is_behind(row) || last.is_some_and(|last| order(&row, &last).is_gt()) {
             return;
         }

@@ -12,17 +12,19 @@
 //! again with another one.
 
 use std::borrow::Cow;
-use std::ops::Range;
+use std::ops::{Bound, Range};
 
 use api::internal::IndexColumn;
 use base::AttributeType;
 use bytes::Bytes;
 use serde_json::Value as Json;
 
-use super::numbers::Spans;
+use super::numbers::{SPANS_MAX, Spans};
 use super::packed::Packed;
+use crate::condition::{Condition, Test};
 use crate::document::typed;
-use crate::filter::{Comparison, Filter};
+use crate::marks::Marks;
+use crate::turn::Turn;
 use crate::value::Value;
 
 const INTEGER: u8 = b'i';
@@ -30,8 +32,12 @@ const JSON: u8 = b'j';
 const TEXT: u8 = b's';
 const UUID: u8 = b'u';
 
-/// More of them are slower than looking up each code.
-const SPANS_MAX: usize = 8;
+/// To find a keyword among the entries is like so many looks at one.
+const SEARCH_LOOKS: usize = 32;
+/// So many are searched for without a pause. For more, each entry is looked for among them.
+const SEARCHED_MAX: usize = 256;
+/// So many entries are chosen or not, and then gone through, for the price of one look.
+const FILLED_PER_LOOK: usize = 128;
 
 /// See the module. Cheap to clone.
 #[derive(Clone, Debug, Default)]
@@ -224,22 +230,34 @@ impl Texts {
         (code > 0).then(|| self.entry(code))
     }
 
-    /// The rows for which a condition on this column is `wanted`: neither the other nor
-    /// unknown.
-    pub(super) fn chosen(&self, condition: &Filter, kind: AttributeType, wanted: bool) -> Chosen {
+    /// About what [`Texts::chosen`] costs.
+    pub(super) fn looks_to_choose(&self, condition: &Condition) -> usize {
+        if !is_searched(condition) {
+            return self.entries();
+        }
+        condition.test.constants().len() * SEARCH_LOOKS + self.entries() / FILLED_PER_LOOK
+    }
+
+    /// The rows that meet a condition on this column.
+    pub(super) async fn chosen(&self, condition: &Condition, turn: &mut Turn) -> Chosen {
         let mut table = vec![false; self.entries() + 1];
-        table[0] = condition.holds_of(None) == Some(wanted);
-        // Texts are in order, so that few of them need to be looked at.
-        let texts = self.tagged(TEXT);
-        let uuids = self.tagged(UUID);
+        table[0] = condition.is_met(None);
         let mut left = 1..table.len();
-        if kind == AttributeType::Keyword && self.mark_keywords(condition, wanted, &[texts.clone(), uuids], &mut table)
-        {
-            left = 1..texts.start;
+        if is_searched(condition) {
+            let texts = self.tagged(TEXT);
+            left.end = texts.start;
+            for part in [texts, self.tagged(UUID)] {
+                table[part.clone()].fill(!condition.wanted);
+                for codes in self.passing(&condition.test, &part).into_iter().filter(|codes| !codes.is_empty()) {
+                    table[codes].fill(condition.wanted);
+                }
+            }
         }
         for code in left {
-            let value = value_of(self.entry(code), kind);
-            table[code] = condition.holds_of(value.as_ref()) == Some(wanted);
+            table[code] = condition.is_met(value_of(self.entry(code), condition.field.kind()).as_ref());
+            if turn.is_over_after(condition.looks()) {
+                turn.pause().await;
+            }
         }
         Chosen { codes: self.codes.clone(), table }
     }
@@ -260,64 +278,55 @@ impl Texts {
         start
     }
 
-    /// False: this condition has to be asked entry by entry.
-    fn mark_keywords(&self, condition: &Filter, wanted: bool, parts: &[Range<usize>], table: &mut [bool]) -> bool {
-        let below = |part: &Range<usize>, text: &str| {
-            self.first_not(part.clone(), |entry| text_of(entry).is_some_and(|found| *found < *text))
+    /// Of a part whose entries are keywords in order, the codes that pass.
+    fn passing(&self, test: &Test, part: &Range<usize>) -> Vec<Range<usize>> {
+        let first_not = |start: usize, passes: &dyn Fn(&str) -> bool| {
+            self.first_not(start..part.end, |entry| text_of(entry).is_some_and(|found| passes(&found)))
         };
-        let behind = |part: &Range<usize>, text: &str| {
-            self.first_not(part.clone(), |entry| text_of(entry).is_some_and(|found| *found <= *text))
-        };
-        for part in parts {
-            let (ranges, negated): (Vec<(usize, usize)>, bool) = match condition {
-                Filter::Compare { comparison, value: Value::Text(text), .. } => {
-                    let (start, end) = (below(part, text), behind(part, text));
-                    match comparison {
-                        Comparison::Equal => (vec![(start, end)], false),
-                        Comparison::NotEqual => (vec![(start, end)], true),
-                        Comparison::Less => (vec![(part.start, start)], false),
-                        Comparison::LessOrEqual => (vec![(part.start, end)], false),
-                        Comparison::Greater => (vec![(end, part.end)], false),
-                        Comparison::GreaterOrEqual => (vec![(start, part.end)], false),
-                    }
+        let at = |value: &Value| first_not(part.start, &|found| matches!(value, Value::Text(text) if found < &**text));
+        let behind =
+            |value: &Value| first_not(part.start, &|found| matches!(value, Value::Text(text) if found <= &**text));
+        let codes = match test {
+            Test::IsNull | Test::Has(_) => return Vec::new(),
+            Test::In(set) => return set.values().map(|value| at(value)..behind(value)).collect(),
+            Test::Between(from, to) => {
+                let start = match from {
+                    Bound::Included(value) => at(value),
+                    Bound::Excluded(value) => behind(value),
+                    Bound::Unbounded => part.start,
+                };
+                start..match to {
+                    Bound::Included(value) => behind(value),
+                    Bound::Excluded(value) => at(value),
+                    Bound::Unbounded => part.end,
                 }
-                Filter::In { negated, values, .. } => {
-                    let texts = values.iter().map(|value| match value {
-                        Value::Text(text) => Some((below(part, text), behind(part, text))),
-                        _ => None,
-                    });
-                    let Some(ranges) = texts.collect() else { return false };
-                    (ranges, *negated)
-                }
-                Filter::Between { negated, from: Value::Text(from), to: Value::Text(to), .. } => {
-                    (vec![(below(part, from), behind(part, to))], *negated)
-                }
-                Filter::StartsWith { negated, prefix, .. } => {
-                    let start = below(part, prefix);
-                    let starts = |entry: &[u8]| text_of(entry).is_some_and(|found| found.starts_with(prefix));
-                    (vec![(start, self.first_not(start..part.end, starts))], *negated)
-                }
-                Filter::IsNull { negated, .. } => (Vec::new(), *negated),
-                _ => return false,
-            };
-            table[part.clone()].fill(negated == wanted);
-            for (start, end) in ranges.into_iter().filter(|(start, end)| start < end) {
-                table[start..end].fill(negated != wanted);
             }
-        }
-        true
+            Test::StartsWith(prefix) => {
+                let start = first_not(part.start, &|found| found < prefix.as_str());
+                start..first_not(start, &|found| found.starts_with(prefix))
+            }
+        };
+        vec![codes]
     }
 }
 
+/// Keywords are in order, so that few of them need to be looked at.
+fn is_searched(condition: &Condition) -> bool {
+    condition.field.kind() == AttributeType::Keyword && !condition.test.lists_more_than(SEARCHED_MAX)
+}
+
 impl Chosen {
-    /// All rows, or none at all; none: neither.
-    pub(super) fn constant(&self) -> Option<bool> {
-        let first = self.table[0];
-        self.table.iter().all(|chosen| *chosen == first).then_some(first)
+    /// Keeps the rows that are among these.
+    pub(super) fn narrow(&self, rows: &mut Marks) {
+        if let Some(spans) = self.spans() {
+            return spans.narrow(rows);
+        }
+        let is_chosen = |code| self.table.get(usize::try_from(code).unwrap_or(usize::MAX)).copied().unwrap_or(false);
+        rows.keep_marked(|words, found| self.codes.mark(words, found, is_chosen));
     }
 
     /// The same by spans of codes, which are found faster, if a few are enough.
-    pub(super) fn spans(&self) -> Option<Spans> {
+    fn spans(&self) -> Option<Spans> {
         let (mut spans, mut start) = (Vec::new(), 0);
         for codes in self.table.chunk_by(|one, next| one == next) {
             let next = start + codes.len() as u64;
@@ -330,10 +339,5 @@ impl Chosen {
             }
         }
         Some(Spans { packed: self.codes.clone(), spans })
-    }
-
-    pub(super) fn mark(&self, words: Range<usize>, found: &mut [u64]) {
-        let is_chosen = |code| self.table.get(usize::try_from(code).unwrap_or(usize::MAX)).copied().unwrap_or(false);
-        self.codes.mark(words, found, is_chosen);
     }
 }

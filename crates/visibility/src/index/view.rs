@@ -6,7 +6,6 @@ use std::sync::Arc;
 use base::{CELLS, Cell, CellRange};
 
 use super::part::Part;
-use super::plan::Plan;
 use super::recent::RecentRow;
 use super::segment::{CELL, CLOSE, RUN_ID, START, Segment, WORKFLOW_ID, first_row, is_number, own_of};
 use super::select::first_rows;
@@ -14,8 +13,10 @@ use super::shelf::{Shelf, ShelfError};
 use super::texts;
 use crate::document::{Document, Field};
 use crate::list::{Counts, Place, Ranking, by_times};
+use crate::marks::Marks;
 use crate::query::Query;
 use crate::rows::Rows;
+use crate::turn::Turn;
 use crate::value::Value;
 
 /// Of the head. Decoding so many takes as long as a list should.
@@ -87,17 +88,18 @@ impl View {
 
     /// Offers the page what one piece has for it. The newest pieces come first: once they have filled the
     /// page, the others are done at their first row.
-    pub(crate) fn list(
+    pub(crate) async fn list(
         &self,
         piece: usize,
         query: &Query,
         cells: &[CellRange],
         page: &mut Ranking<'_, Found>,
+        turn: &mut Turn,
     ) -> Result<(), ShelfError> {
         page.settle();
         let Some(part) = piece.checked_sub(self.head_pieces()).map(|index| &self.parts[self.parts.len() - 1 - index])
         else {
-            for document in self.matching_head(piece, query, cells) {
+            for document in self.matching_head(piece, query, cells, turn).await {
                 let keys: Vec<Option<Value>> = query.order_by.iter().map(|(field, _)| document.value(field)).collect();
                 if page.is_full_before(&keys, document.close_nanos(), document.start_nanos()) {
                     continue;
@@ -112,22 +114,21 @@ impl View {
         if is_beside(part, query, page) {
             return Ok(());
         }
-        if !query.filter.fields().is_empty() {
-            let asked = self.read(part, query, cells, &[])?;
-            if part.matching(&Plan::new(&asked, &query.filter, cells), 0).next().is_none() {
-                return Ok(());
-            }
+        let (mut segment, matching) = self.matching(part, query, cells, turn).await?;
+        if matching.is_empty() {
+            return Ok(());
         }
-        let segment = self.read(part, query, cells, &TIMES)?;
+        segment.numbers.extend(
+            self.shelf.read(&part.stored, |name, is_of_numbers| is_of_numbers && TIMES.contains(&name))?.numbers,
+        );
         part.stored.extent.get_or_init(|| segment.extent());
-        let plan = Plan::new(&segment, &query.filter, cells);
         // Few segments have rows of the page, and names take the most room.
         let mut names = Names { shelf: &self.shelf, part, read: None };
         let first = match page.after() {
             Some(after) => first_behind(&segment, &mut names, after)?,
             None => 0,
         };
-        for row in first_rows((part, &segment), &plan, query, (page.after(), first), page.room()) {
+        for row in first_rows((&segment, &matching), query, (page.after(), first), page.room(), turn).await {
             let keys: Vec<Option<Value>> = query.order_by.iter().map(|(field, _)| segment.value(field, row)).collect();
             let (close, start) = segment.times(row);
             if page.is_full_before(&keys, close, start) {
@@ -142,31 +143,45 @@ impl View {
     }
 
     /// Counts what matches in one piece.
-    pub(crate) fn count(
+    pub(crate) async fn count(
         &self,
         piece: usize,
         query: &Query,
         cells: &[CellRange],
         counts: &mut Counts<'_>,
+        turn: &mut Turn,
     ) -> Result<(), ShelfError> {
         let Some(part) = piece.checked_sub(self.head_pieces()).map(|index| &self.parts[index]) else {
-            for document in self.matching_head(piece, query, cells) {
-                counts.add(query.group_by.as_ref().and_then(|field| document.value(field)), 1);
+            for document in self.matching_head(piece, query, cells, turn).await {
+                counts.add_one(document);
             }
             return Ok(());
         };
-        let segment = self.read(part, query, cells, &[])?;
-        let plan = Plan::new(&segment, &query.filter, cells);
+        let (segment, matching) = self.matching(part, query, cells, turn).await?;
         match &query.group_by {
-            None => counts.add(None, part.count(&plan)),
-            Some(field) => count_groups(part, &segment, &plan, field, counts),
+            None => counts.add(None, i64::try_from(matching.len()).expect("the rows of a segment")),
+            Some(field) => count_groups(&segment, &matching, field, counts),
         }
         Ok(())
     }
 
-    /// With the columns that the query needs, and others.
-    fn read(&self, part: &Part, query: &Query, cells: &[CellRange], others: &[&str]) -> Result<Segment, ShelfError> {
-        let mut fields = query.filter.fields();
+    /// The columns that the query needs, and the rows that match.
+    async fn matching(
+        &self,
+        part: &Part,
+        query: &Query,
+        cells: &[CellRange],
+        turn: &mut Turn,
+    ) -> Result<(Segment, Marks), ShelfError> {
+        let (segment, mut rows) = (self.read(part, query, cells)?, part.marks());
+        segment.narrow_to_cells(cells, &mut rows);
+        query.filter.narrow(&segment, &mut rows, turn).await;
+        Ok((segment, rows))
+    }
+
+    fn read(&self, part: &Part, query: &Query, cells: &[CellRange]) -> Result<Segment, ShelfError> {
+        let mut fields = Vec::new();
+        query.filter.add_fields(&mut fields);
         fields.extend(query.order_by.iter().map(|(field, _)| field));
         fields.extend(&query.group_by);
         let is_all = cells.iter().map(|range| range.end - range.start).sum::<u16>() >= CELLS;
@@ -177,25 +192,26 @@ impl View {
             let is_asked = |field: &&Field| {
                 field.name() == name && is_number(field) == is_of_numbers || own_of(field) == Some(name)
             };
-            others.contains(&name) || fields.iter().any(is_asked)
+            fields.iter().any(is_asked)
         })
     }
 
-    fn matching_head(&self, piece: usize, query: &Query, cells: &[CellRange]) -> impl Iterator<Item = &Document> {
+    async fn matching_head(&self, piece: usize, query: &Query, cells: &[CellRange], turn: &mut Turn) -> Vec<&Document> {
         let rows = self.head[piece * PIECE_ROWS..].iter().take(PIECE_ROWS);
         let asked = rows.filter(|(cell, _)| cells.iter().any(|range| range.contains(*cell)));
-        asked.filter_map(|(_, row)| row.document(&*self.rows)).filter(|document| query.filter.matches(document))
+        let documents: Vec<&Document> = asked.filter_map(|(_, row)| row.document(&*self.rows)).collect();
+        query.filter.matching(&documents, turn).await.from(0).map(|row| documents[row]).collect()
     }
 }
 
 /// Adds the matching rows to their groups.
-fn count_groups(part: &Part, segment: &Segment, plan: &Plan, field: &Field, counts: &mut Counts<'_>) {
+fn count_groups(segment: &Segment, matching: &Marks, field: &Field, counts: &mut Counts<'_>) {
     let numbers = segment.numbers.get(field.name()).filter(|_| is_number(field));
     let texts = segment.texts.get(field.name());
     let codes = numbers.map(|numbers| &numbers.packed).or_else(|| texts.map(|texts| &texts.codes));
     // Only what has few values can be grouped by.
     let mut groups: Vec<i64> = vec![0];
-    part.each(plan, |row| {
+    matching.each(|row| {
         let code = codes.map_or(0, |codes| usize::try_from(codes.get(row)).unwrap_or(0));
         if code >= groups.len() {
             groups.resize(code + 1, 0);

@@ -6,7 +6,9 @@ use temporalio_protos::temporal::api::workflow::v1::WorkflowExecutionInfo;
 
 use super::*;
 use crate::document::Document;
-use crate::list::{Counts, Page};
+use crate::list::{Counts, Place, Ranking};
+use crate::share::Share;
+use crate::turn::with_pauses;
 
 fn custom() -> CustomAttributes {
     use AttributeType::{Bool, Datetime, Double, Int, Keyword, KeywordList, Text};
@@ -51,16 +53,27 @@ fn sample() -> Vec<Document> {
     ]
 }
 
-fn found(text: &str) -> Vec<i64> {
+fn matching<'a>(query: &Query, documents: &'a [Document]) -> Vec<&'a Document> {
+    let (rows, _) = with_pauses(async |turn| query.filter.matching(&Vec::from_iter(documents), turn).await);
+    rows.from(0).map(|row| &documents[row]).collect()
+}
+
+fn found_in(documents: &[Document], text: &str) -> Vec<i128> {
     let query = Query::parse(text, &custom()).unwrap_or_else(|error| panic!("{text}: {error}"));
-    let mut numbers: Vec<i64> = sample()
-        .iter()
-        .filter(|document| query.filter.matches(document))
-        .map(|document| document.start_nanos() / 1_000_000_000 - 1_700_000_000)
-        .map(|number| i64::try_from(number).expect("small"))
-        .collect();
-    numbers.sort_unstable();
-    numbers
+    matching(&query, documents).iter().map(|document| document.start_nanos() / 1_000_000_000 - 1_700_000_000).collect()
+}
+
+fn found(text: &str) -> Vec<i128> {
+    found_in(&sample(), text)
+}
+
+/// The ids of its runs, and the next token.
+fn page(query: &Query, documents: &[Document], size: usize, token: &[u8]) -> (Vec<String>, Vec<u8>) {
+    let mut page = Ranking::new(query, size, token).expect("our own token");
+    for document in matching(query, documents) {
+        page.put(Place::of(document, query), || document.run_id().to_owned());
+    }
+    page.finish()
 }
 
 fn error(text: &str) -> String {
@@ -69,7 +82,7 @@ fn error(text: &str) -> String {
 
 #[test]
 fn every_operator_finds_what_it_says() {
-    let cases: &[(&str, &[i64])] = &[
+    let cases: &[(&str, &[i128])] = &[
         ("", &[1, 2, 3, 5]),
         ("WorkflowId = 'order-2'", &[2]),
         ("WorkflowType = 'Order' and ExecutionStatus = 'Running'", &[1]),
@@ -92,6 +105,16 @@ fn every_operator_finds_what_it_says() {
         ("Note = 'FOX jumps'", &[3]),
         ("Size >= 1 AND Size <= 2.5", &[1]),
         ("Size BETWEEN 2 AND 5", &[3]),
+        ("Size BETWEEN 1 AND 3", &[1, 3]),
+        ("Size < 3", &[1]),
+        ("Size <= 3", &[1, 3]),
+        ("Size IN (7, 3.0, 0.5, 1, 7)", &[1, 3]),
+        ("Size NOT IN (7, 3.0)", &[1]),
+        ("Size != 1 OR Size != 3", &[1, 3]),
+        ("Size = 1 AND Size = 3", &[]),
+        ("NOT (Size = 1 OR Size = 2)", &[3]),
+        ("NOT (Size = 1 AND Color = 'blue')", &[1, 3, 5]),
+        ("Tags = 'a' AND Tags = 'b'", &[2]),
         ("Size NOT BETWEEN 2 AND 5", &[1]),
         ("Price = +2.5", &[2]),
         ("Urgent = true", &[3]),
@@ -209,20 +232,14 @@ fn a_value_of_another_type_than_the_current_is_nowhere() {
         execution(2, Status::Running, &[("Size", "7")]),
         execution(3, Status::Running, &[("Size", "[1,2]")]),
     ];
-    let found = |text: &str| -> Vec<i128> {
-        let query = Query::parse(text, &custom()).expect(text);
-        let matching = documents.iter().filter(|document| query.filter.matches(document));
-        matching.map(|document| document.start_nanos() / 1_000_000_000 - 1_700_000_000).collect()
-    };
+    let found = |text: &str| found_in(&documents, text);
     assert_eq!(found("Size IS NULL"), [1, 3]);
     assert_eq!(found("Size IS NOT NULL"), [2]);
     assert_eq!(found("Size != 1"), [2]);
     assert_eq!(found("Size > 0"), [2]);
     assert_eq!(found("Size IN (1, 2, 7)"), [2]);
     let query = Query::parse("ORDER BY Size", &custom()).expect("a query");
-    let mut page = Page::new(&query, 9, b"").expect("no token");
-    documents.iter().for_each(|document| page.offer(document.clone()));
-    assert_eq!(page.finish().0[0].run_id(), "run-002", "what has no value comes last");
+    assert_eq!(page(&query, &documents, 9, b"").0[0], "run-002", "what has no value comes last");
 }
 
 #[test]
@@ -231,17 +248,12 @@ fn pages_are_in_order_and_miss_nothing() {
         ["", "ORDER BY StartTime", "ORDER BY Size DESC", "WorkflowType = 'Order' ORDER BY Color, StartTime desc"]
     {
         let query = Query::parse(text, &custom()).expect(text);
-        let mut whole = Page::new(&query, 100, b"").expect("no token");
-        sample().into_iter().for_each(|document| whole.offer(document));
-        let (all, token) = whole.finish();
+        let (all, token) = page(&query, &sample(), 100, b"");
         assert!(token.is_empty());
-        let all: Vec<_> = all.iter().map(|document| document.run_id().to_owned()).collect();
         let (mut paged, mut token) = (Vec::new(), Vec::new());
         loop {
-            let mut page = Page::new(&query, 1, &token).expect("our own token");
-            sample().into_iter().for_each(|document| page.offer(document));
-            let (documents, next) = page.finish();
-            paged.extend(documents.iter().map(|document| document.run_id().to_owned()));
+            let (runs, next) = page(&query, &sample(), 1, &token);
+            paged.extend(runs);
             token = next;
             if token.is_empty() {
                 break;
@@ -250,17 +262,15 @@ fn pages_are_in_order_and_miss_nothing() {
         assert_eq!(paged, all, "{text}");
     }
     let query = Query::all();
-    let mut page = Page::new(&query, 9, b"").expect("no token");
-    sample().into_iter().for_each(|document| page.offer(document));
-    let order: Vec<_> = page.finish().0.iter().map(|document| document.run_id().to_owned()).collect();
+    let (order, _) = page(&query, &sample(), 9, b"");
     assert_eq!(order, ["run-001", "run-005", "run-003", "run-002"], "open ones first, then the last closed");
-    assert!(Page::new(&query, 9, b"nonsense").is_err());
+    assert!(Ranking::<()>::new(&query, 9, b"nonsense").is_err());
 }
 
 fn groups(text: &str, documents: &[Document]) -> (i64, Vec<(String, i64)>) {
     let query = Query::parse(text, &custom()).expect("a query");
     let mut counts = Counts::new(&query);
-    documents.iter().for_each(|document| counts.offer(document));
+    matching(&query, documents).into_iter().for_each(|document| counts.add_one(document));
     let groups = counts.groups().expect("it groups").map(|(name, count)| (name.to_owned(), count));
     let groups = groups.collect();
     (counts.total, groups)
@@ -290,4 +300,83 @@ fn groups_of_states_are_in_the_order_of_their_numbers() {
 fn what_has_no_division_is_in_the_group_without_a_name() {
     let expected = vec![(String::new(), 4), ("hidden".to_owned(), 1)];
     assert_eq!(groups("GROUP BY TemporalNamespaceDivision", &sample()), (5, expected));
+}
+
+fn joined(count: usize, keyword: &str, part: impl Fn(usize) -> String) -> String {
+    (0..count).map(part).collect::<Vec<_>>().join(keyword)
+}
+
+#[test]
+fn thousands_of_conditions_are_answered() {
+    assert_eq!(found(&joined(49_000, " OR ", |n| format!("WorkflowId = 'order-{}'", n + 3))), [3, 5]);
+    assert_eq!(found(&joined(49_000, " AND ", |n| format!("WorkflowId != 'order-{}'", n + 3))), [1, 2]);
+    assert_eq!(found(&joined(20_000, " OR ", |n| format!("Size = {n} AND Color = 'red'"))), [1]);
+}
+
+#[test]
+fn values_of_one_attribute_become_one_list() {
+    let filter = |text: &str| Query::parse(text, &custom()).expect(text).filter;
+    let any = filter("Size = 2 OR Price > 1 OR Size IN (3, 1) OR Color = 'a' OR Size = 2");
+    assert_eq!(any, filter("Price > 1 OR Size IN (1, 2, 3) OR Color = 'a'"));
+    let none = filter("Size != 2 AND Price > 1 AND Size != 1");
+    assert_eq!(none, filter("Price > 1 AND Size NOT IN (1, 2)"));
+}
+
+#[test]
+fn the_deepest_condition_is_answered() {
+    let nested = |depth: usize| "Size = 7 OR Size > 2 AND (".repeat(depth) + "Urgent = true" + &")".repeat(depth);
+    assert_eq!(found(&nested(99)), [3]);
+    assert!(error(&nested(100)).ends_with("conditions may be nested 100 deep"));
+}
+
+#[test]
+fn large_integers_are_told_apart_in_a_list_with_fractions() {
+    let documents = [execution(1, Status::Running, &[("Size", "9007199254740993")])];
+    let others = joined(50, ", ", |n| format!("{}, {n}.5", 9_007_199_254_740_900 + 2 * n));
+    assert_eq!(found_in(&documents, &format!("Size IN ({others})")), [0; 0]);
+    assert_eq!(found_in(&documents, &format!("Size IN ({others}, 9007199254740993)")), [1]);
+}
+
+#[test]
+fn words_are_bounded_for_all_texts_together() {
+    let text = |words: usize| format!("Note = '{}' OR Note = 'fox'", "x ".repeat(words));
+    assert_eq!(found(&text(9_999)), [3]);
+    let error = error(&text(10_000));
+    assert!(
+        error.starts_with("invalid query: invalid expression: too many words for search attribute Note\n"),
+        "{error}"
+    );
+    assert!(error.ends_with("^ expected at most 10000 in all texts that are searched for"), "{error}");
+}
+
+#[test]
+fn an_attribute_orders_once() {
+    let order = |text: &str| Query::parse(text, &custom()).expect(text).order_by;
+    assert_eq!(order("ORDER BY Size DESC, Color, Size, Color DESC"), order("ORDER BY Size DESC, Color"));
+}
+
+#[test]
+fn only_what_must_hold_narrows_the_close_times() {
+    for (text, between) in [
+        ("CloseTime > 1 AND (CloseTime <= 9 AND Size = 1) AND CloseTime BETWEEN 2 AND 10", (Some(2), Some(9))),
+        ("CloseTime IN (5, 3, 4)", (Some(3), Some(5))),
+        ("NOT CloseTime != 3", (Some(3), Some(3))),
+        ("NOT CloseTime > 3", (None, None)),
+        ("CloseTime != 3 AND CloseTime NOT BETWEEN 1 AND 2", (None, None)),
+        ("CloseTime > 3 OR Size = 1", (None, None)),
+        ("NOT (CloseTime != 3 AND Size = 1)", (None, None)),
+    ] {
+        assert_eq!(Query::parse(text, &custom()).expect(text).filter.closed_between(), between, "{text}");
+    }
+}
+
+#[test]
+fn what_matches_no_more_keeps_only_its_place() {
+    let query = Query::parse("Color STARTS_WITH 'red'", &custom()).expect("a query");
+    let listed = sample().into_iter().map(|document| (Place::of(&document, &query), Some(document)));
+    let mut share = Share { listed: listed.collect(), ..Share::default() };
+    share.listed[1].1 = None;
+    with_pauses(async |turn| share.narrow(&query.filter, turn).await);
+    let are_there: Vec<bool> = share.listed.iter().map(|(_, document)| document.is_some()).collect();
+    assert_eq!(are_there, [true, false, false, false, true]);
 }

@@ -21,8 +21,8 @@ pub(super) fn parse(text: &str) -> Result<Condition, Error> {
 
 fn meaning(tree: &Tree) -> Condition {
     match tree {
-        Tree::And(left, right) => Condition::And(Box::new(meaning(left)), Box::new(meaning(right))),
-        Tree::Or(left, right) => Condition::Or(Box::new(meaning(left)), Box::new(meaning(right))),
+        Tree::And(parts) => Condition::And(parts.iter().map(meaning).collect()),
+        Tree::Or(parts) => Condition::Or(parts.iter().map(meaning).collect()),
         Tree::Compare { left, operator, right, .. } => {
             operator_named(operator).map_or(Condition::Meaningless, |operator| comparison(left, operator, right))
         }
