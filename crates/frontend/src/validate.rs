@@ -3,6 +3,7 @@
 
 mod batch;
 mod callback;
+mod causes;
 mod duration;
 mod failure;
 mod link;
@@ -18,6 +19,7 @@ use temporalio_protos::temporal::api::workflow::v1::WorkflowExecutionOptions;
 
 pub(crate) use batch::batch;
 pub(crate) use callback::callbacks;
+pub(crate) use causes::{shorten_all_causes, shorten_causes};
 pub(crate) use duration::cap;
 pub(crate) use failure::{cap_failure, server_failure};
 pub(crate) use link::{deduplicate, links};

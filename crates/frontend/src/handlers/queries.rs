@@ -51,6 +51,7 @@ pub(super) async fn respond(
     if token.query_id.is_empty() {
         return Err(validate::invalid("Invalid TaskToken."));
     }
+    validate::shorten_causes(request.failure.as_mut());
     // The one who asked is told why, instead of waiting for an answer that cannot come.
     let result_bytes = request.query_result.as_ref().map_or(0, |result| result.encoded_len());
     if let Err(error) = validate::blob(result_bytes, call.limits().blob_bytes_max) {

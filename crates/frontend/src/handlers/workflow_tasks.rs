@@ -51,7 +51,7 @@ pub(super) async fn poll(
 pub(super) async fn complete(
     call: Call,
     task: Task<WorkflowTaskToken>,
-    request: Box<RespondWorkflowTaskCompletedRequest>,
+    mut request: Box<RespondWorkflowTaskCompletedRequest>,
 ) -> Result<Bytes, Error> {
     let limits = call.limits();
     validate::identity(&request.identity, limits.id_bytes_max)?;
@@ -69,6 +69,7 @@ pub(super) async fn complete(
     if request.deployment.is_some() && request.versioning_behavior() != VersioningBehavior::Unspecified {
         return Err(no_deployments());
     }
+    validate::shorten_all_causes(&mut request);
     let workflow_id = task.token.workflow_id.clone();
     let request = RespondWorkflowTaskCompleted { token: Some(task.token), request: Some(request) };
     call.history(&task.namespace, &workflow_id, history_request::Request::CompleteWorkflowTask(request)).await

@@ -4,6 +4,7 @@ use prost::Message as _;
 use temporalio_protos::temporal::api::failure::v1::failure::FailureInfo;
 use temporalio_protos::temporal::api::failure::v1::{ApplicationFailureInfo, Failure, ServerFailureInfo};
 
+use super::shorten_causes;
 use crate::Limits;
 
 const TOO_LARGE: &str = "Failure exceeds size limit.";
@@ -21,8 +22,9 @@ pub(crate) fn server_failure(message: &str) -> Failure {
 }
 
 /// A failure that is too large becomes the server's own, with what fits of the original
-/// as its cause. Returns a copy of the replacement, if there was one.
+/// as its cause. Returns a copy of the replacement, if there was one. One that is too deep only loses causes.
 pub(crate) fn cap_failure(failure: &mut Option<Failure>, limits: &Limits) -> Option<Failure> {
+    shorten_causes(failure.as_mut());
     let too_large = failure.as_ref().is_some_and(|failure| failure.encoded_len() > limits.blob_bytes_max);
     if !too_large {
         return None;

@@ -30,6 +30,7 @@ pub(crate) fn start(
     config: &Config,
     entropy: &dyn Entropy,
 ) -> Result<(), Error> {
+    super::shorten_causes(request.continued_failure.as_mut());
     let limits = &config.limits;
     let id_bytes_max = limits.id_bytes_max;
     default_id_policies(

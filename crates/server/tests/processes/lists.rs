@@ -102,3 +102,25 @@ async fn a_list_of_large_memos_comes_in_pages_through_each_node() {
         assert_eq!(sizes, [8, 8, 8, 8, 8, 8, 8, 4]);
     }
 }
+
+/// Each condition was a level of recursion, and a node that got some thousands was gone.
+#[tokio::test]
+async fn a_query_of_forty_thousand_conditions_is_answered_through_each_node() {
+    let dir = tempfile::tempdir().unwrap();
+    let nodes = three(dir.path());
+    let _processes = start_all(&nodes);
+    start_workflows(&nodes[0], None).await;
+    let ids: Vec<String> = (10..40_010).map(|number| format!("WorkflowId = 'w{number}'")).collect();
+    let request = CountWorkflowExecutionsRequest { namespace: "default".into(), query: ids.join(" OR ") };
+    for node in &nodes {
+        let mut tries = 0;
+        let counted: CountWorkflowExecutionsResponse = loop {
+            match call_at(&node.grpc, "CountWorkflowExecutions", &request, Duration::from_secs(30)).await {
+                Ok(counted) => break counted,
+                Err(status) => assert!(PASSING.contains(&status.code()) && tries < 10, "{status}"),
+            }
+            tries += 1;
+        };
+        assert_eq!(usize::try_from(counted.count), Ok(WORKFLOWS - 10));
+    }
+}
