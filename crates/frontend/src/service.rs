@@ -29,6 +29,11 @@ use crate::{Backend, Config, ServeError, handlers, header, server};
 const ANSWER_PART: u32 = 40;
 const ANSWER_MAX: Duration = Duration::from_millis(50);
 
+/// Of a decoded request: that of more commands than a history may have events.
+const FOOTPRINT_BYTES_MAX: usize = 128 << 20;
+/// A shorter request is not measured. It takes no more than a few megabytes, and most are that short.
+const MEASURED_BYTES_MIN: usize = 1 << 10;
+
 /// The frontend of a node. Cheap to clone.
 #[derive(Clone)]
 pub struct Service {
@@ -165,7 +170,9 @@ impl Service {
         body: Bytes,
         timeout: Option<Duration>,
     ) -> Result<Bytes, Status> {
-        self.call_at(self.route(path).ok_or_else(|| unknown(path))?, headers, body, timeout).await
+        let route = self.route(path).ok_or_else(|| unknown(path))?;
+        route.footprint(&body)?;
+        self.call_at(route, headers, body, timeout).await
     }
 
     /// The future does without the metadata.
@@ -216,6 +223,17 @@ impl Service {
 }
 
 impl Route {
+    /// The bytes that a request takes when it is decoded, unless they are too many.
+    pub(crate) fn footprint(self, request: &[u8]) -> Result<usize, Error> {
+        let bytes = if request.len() < MEASURED_BYTES_MIN { request.len() } else { api::footprint(self.0, request) };
+        if bytes <= FOOTPRINT_BYTES_MAX {
+            return Ok(bytes);
+        }
+        Err(Error::InvalidArgument(format!(
+            "request has too many commands, payloads or other parts: decoded it would take {bytes} bytes, and the limit is {FOOTPRINT_BYTES_MAX}"
+        )))
+    }
+
     /// For want of room, before the call has begun.
     pub(crate) fn refuse(self, error: &Error) -> Status {
         counted::exhausted(METHODS[self.0].name, metrics::UNKNOWN, error);

@@ -26,6 +26,9 @@ use crate::service::{self, Route, Service};
 /// From here on a request is decoded apart from its connection. What is compressed may grow a hundredfold, and more.
 const HEAVY_BYTES_MIN: usize = 16 << 10;
 
+/// A request that grows by so much when it is decoded is charged with that. One with a few commands is not made a large one by them.
+const SWOLLEN_BYTES_MIN: usize = 1 << 20;
+
 /// Whether a call keeps a core busy for long.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Weight {
@@ -125,7 +128,11 @@ fn unpack(
 ) -> Result<(Bytes, Charge), Status> {
     let came = request.len();
     let message = request.message(encoding, shared.service.config().limits.request_bytes_max)?;
-    let charge = if message.len() <= came {
+    let footprint = route.footprint(&message)?;
+    let charge = if footprint >= message.len() + SWOLLEN_BYTES_MIN {
+        drop(charge);
+        shared.account.admit(footprint).map_err(|error| route.refuse(&error))?
+    } else if message.len() <= came {
         charge
     } else if charge.is_large() {
         // One that was admitted compressed is not refused now.

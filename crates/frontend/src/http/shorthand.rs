@@ -19,6 +19,8 @@ const PAYLOADS: &str = "temporal.api.common.v1.Payloads";
 const MESSAGE_TYPE: &str = "_protoMessageType";
 /// As deep as protobuf lets messages nest.
 const DEPTH_MAX: usize = 100;
+/// Of a request. A payload may be two bytes of it, and takes more than a thousand on its way.
+const VALUES_MAX: usize = 50_000;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Direction {
@@ -27,21 +29,25 @@ enum Direction {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("the message is nested more than {DEPTH_MAX} levels deep")]
-pub(super) struct TooDeep;
+pub(super) enum Excess {
+    #[error("the message is nested more than {DEPTH_MAX} levels deep")]
+    Depth,
+    #[error("the message has more than {VALUES_MAX} fields and items of lists; a payload counts as one")]
+    Values,
+}
 
 /// What a client wrote, in protobuf's own JSON form.
-pub(super) fn expand(raw: &RawValue, message: &MessageDescriptor) -> Result<String, TooDeep> {
+pub(super) fn expand(raw: &RawValue, message: &MessageDescriptor) -> Result<String, Excess> {
     walk(raw, message, Direction::Expand)
 }
 
 /// Protobuf's own JSON form, as clients like to read it.
-pub(super) fn shorten(raw: &RawValue, message: &MessageDescriptor) -> Result<String, TooDeep> {
+pub(super) fn shorten(raw: &RawValue, message: &MessageDescriptor) -> Result<String, Excess> {
     walk(raw, message, Direction::Shorten)
 }
 
-fn walk(raw: &RawValue, message: &MessageDescriptor, direction: Direction) -> Result<String, TooDeep> {
-    let mut walk = Walk { direction, depth: 0, out: String::with_capacity(raw.get().len()) };
+fn walk(raw: &RawValue, message: &MessageDescriptor, direction: Direction) -> Result<String, Excess> {
+    let mut walk = Walk { direction, depth: 0, values: 0, out: String::with_capacity(raw.get().len()) };
     walk.message(raw, message)?;
     Ok(walk.out)
 }
@@ -49,16 +55,14 @@ fn walk(raw: &RawValue, message: &MessageDescriptor, direction: Direction) -> Re
 struct Walk {
     direction: Direction,
     depth: usize,
+    values: usize,
     out: String,
 }
 
 impl Walk {
-    fn message(&mut self, raw: &RawValue, message: &MessageDescriptor) -> Result<(), TooDeep> {
+    fn message(&mut self, raw: &RawValue, message: &MessageDescriptor) -> Result<(), Excess> {
         match message.full_name() {
-            PAYLOAD => {
-                self.payload(raw);
-                return Ok(());
-            }
+            PAYLOAD => return self.payload(raw),
             PAYLOADS => return self.payloads(raw),
             // These have forms of their own, without payloads or enums of ours.
             name if name.starts_with("google.protobuf.") => {
@@ -72,7 +76,7 @@ impl Walk {
             return Ok(());
         };
         if self.depth == DEPTH_MAX {
-            return Err(TooDeep);
+            return Err(Excess::Depth);
         }
         self.depth += 1;
         self.between('{', '}', members.0, |walk, (name, value)| {
@@ -90,7 +94,7 @@ impl Walk {
         Ok(())
     }
 
-    fn field(&mut self, raw: &RawValue, field: &FieldDescriptor) -> Result<(), TooDeep> {
+    fn field(&mut self, raw: &RawValue, field: &FieldDescriptor) -> Result<(), Excess> {
         if field.is_map()
             && let Some(members) = object(raw)
             && let Kind::Message(entry) = field.kind()
@@ -121,8 +125,9 @@ impl Walk {
         open: char,
         close: char,
         items: Vec<T>,
-        mut each: impl FnMut(&mut Self, T) -> Result<(), TooDeep>,
-    ) -> Result<(), TooDeep> {
+        mut each: impl FnMut(&mut Self, T) -> Result<(), Excess>,
+    ) -> Result<(), Excess> {
+        self.count(items.len())?;
         self.out.push(open);
         for (index, item) in items.into_iter().enumerate() {
             if index > 0 {
@@ -134,7 +139,12 @@ impl Walk {
         Ok(())
     }
 
-    fn value(&mut self, raw: &RawValue, kind: &Kind) -> Result<(), TooDeep> {
+    fn count(&mut self, values: usize) -> Result<(), Excess> {
+        self.values += values;
+        if self.direction == Direction::Expand && self.values > VALUES_MAX { Err(Excess::Values) } else { Ok(()) }
+    }
+
+    fn value(&mut self, raw: &RawValue, kind: &Kind) -> Result<(), Excess> {
         match kind {
             Kind::Message(message) => return self.message(raw, message),
             Kind::Enum(kind) if self.direction == Direction::Expand => match string(raw) {
@@ -146,7 +156,7 @@ impl Walk {
         Ok(())
     }
 
-    fn payloads(&mut self, raw: &RawValue) -> Result<(), TooDeep> {
+    fn payloads(&mut self, raw: &RawValue) -> Result<(), Excess> {
         if self.direction == Direction::Expand
             && let Some(items) = array(raw)
         {
@@ -171,21 +181,24 @@ impl Walk {
         Ok(())
     }
 
-    fn list_of_payloads(&mut self, items: Vec<&RawValue>) -> Result<(), TooDeep> {
-        self.between('[', ']', items, |walk, item| {
-            walk.payload(item);
-            Ok(())
-        })
+    fn list_of_payloads(&mut self, items: Vec<&RawValue>) -> Result<(), Excess> {
+        self.between('[', ']', items, Self::payload)
     }
 
-    fn payload(&mut self, raw: &RawValue) {
+    fn payload(&mut self, raw: &RawValue) -> Result<(), Excess> {
         match self.direction {
+            Direction::Expand if is_whole_payload(raw) => {
+                // Its texts are names and base64.
+                self.count(raw.get().matches(',').count())?;
+                self.out.push_str(raw.get());
+            }
             Direction::Expand => self.out.push_str(&expanded(raw)),
             Direction::Shorten => match shortened(raw) {
                 Some(short) => self.out.push_str(&short),
                 None => self.out.push_str(raw.get()),
             },
         }
+        Ok(())
     }
 }
 
@@ -215,9 +228,6 @@ fn is_whole_payload(raw: &RawValue) -> bool {
 }
 
 fn expanded(raw: &RawValue) -> String {
-    if is_whole_payload(raw) {
-        return raw.get().to_owned();
-    }
     if is_null(raw) {
         return format!("{{\"metadata\":{{\"encoding\":\"{}\"}}}}", BASE64.encode("binary/null"));
     }

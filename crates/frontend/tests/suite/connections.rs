@@ -14,8 +14,11 @@ use h2::client::{ResponseFuture, SendRequest};
 use h2::{Reason, RecvStream, SendStream};
 use http::{Request, StatusCode};
 use prost::Message;
+use temporalio_protos::temporal::api::common::v1::{Payload, Payloads};
 use temporalio_protos::temporal::api::taskqueue::v1::TaskQueue;
-use temporalio_protos::temporal::api::workflowservice::v1::PollActivityTaskQueueRequest;
+use temporalio_protos::temporal::api::workflowservice::v1::{
+    PollActivityTaskQueueRequest, SignalWorkflowExecutionRequest,
+};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -91,13 +94,17 @@ impl Client {
     }
 
     async fn send(&mut self, path: &str, message: &impl Message) -> (ResponseFuture, SendStream<Bytes>) {
+        self.send_encoded(path, &message.encode_to_vec()).await
+    }
+
+    async fn send_encoded(&mut self, path: &str, message: &[u8]) -> (ResponseFuture, SendStream<Bytes>) {
         let request = Request::post(format!("http://a/{path}")).header("content-type", "application/grpc");
         let request = request.header("grpc-timeout", "60S").body(()).unwrap();
         std::future::poll_fn(|ctx| self.requests.poll_ready(ctx)).await.unwrap();
         let (answer, mut stream) = self.requests.send_request(request, false).unwrap();
         let mut body = vec![0];
-        body.put_u32(message.encoded_len().try_into().unwrap());
-        message.encode_raw(&mut body);
+        body.put_u32(message.len().try_into().unwrap());
+        body.put_slice(message);
         stream.send_data(body.into(), true).unwrap();
         (answer, stream)
     }
@@ -211,6 +218,41 @@ async fn large_requests_beyond_the_budget_are_refused_until_others_have_ended() 
     admitted.push(greedy.signal(LARGE).await);
     settle().await;
     assert_eq!(server.fake.parked(), 4);
+}
+
+/// Each is two bytes on the wire, and about a hundred in memory.
+fn with_empty_payloads(count: usize) -> impl Message {
+    SignalWorkflowExecutionRequest { input: Some(Payloads { payloads: vec![Payload::default(); count] }), ..signal(0) }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_of_many_parts_is_charged_with_their_memory() {
+    let server = Server::with(Config { in_flight_bytes_max: 400_000, ..Config::default() });
+    *server.fake.park.lock().unwrap() = true;
+    let (mut client, path) = (server.connect().await, format!("{WORKFLOW_SERVICE}/SignalWorkflowExecution"));
+    let swelling = with_empty_payloads(15_000);
+    assert!(swelling.encoded_len() < 32 << 10, "it is no large one by its length");
+    let _admitted = client.send(&path, &swelling).await;
+    settle().await;
+    assert_no_room(client.send(&path, &swelling).await.0).await;
+    let _small = client.send(&path, &with_empty_payloads(1000)).await;
+    settle().await;
+    assert_eq!(server.fake.parked(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_of_too_many_parts_is_not_decoded() {
+    let server = Server::new();
+    // Empty commands, which would be refused for their lack of a token.
+    let (request, path) = ([0x12, 0].repeat(500_000), format!("{WORKFLOW_SERVICE}/RespondWorkflowTaskCompleted"));
+    let mut client = server.connect().await;
+    let (answer, _stream) = client.send_encoded(&path, &request).await;
+    let over_http2 = tonic::Status::from_header_map(answer.await.unwrap().headers()).expect("an error");
+    let in_process = server.service.call(&format!("/{path}"), &http::HeaderMap::new(), request.into(), None).await;
+    for status in [over_http2, in_process.expect_err("too many")] {
+        assert_eq!(status.code(), tonic::Code::InvalidArgument);
+        assert!(status.message().starts_with("request has too many commands"), "{status}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

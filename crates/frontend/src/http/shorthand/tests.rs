@@ -89,6 +89,20 @@ fn depth_is_bounded() {
     let failure = message("temporal.api.failure.v1.Failure");
     let nested = |depth: usize| "{\"cause\":".repeat(depth) + "{}" + &"}".repeat(depth);
     assert!(expand(raw(&nested(DEPTH_MAX - 1)), &failure).is_ok());
-    assert_eq!(expand(raw(&nested(DEPTH_MAX)), &failure), Err(TooDeep));
-    assert_eq!(expand(raw(&nested(100_000)), &failure), Err(TooDeep));
+    assert_eq!(expand(raw(&nested(DEPTH_MAX)), &failure), Err(Excess::Depth));
+    assert_eq!(expand(raw(&nested(100_000)), &failure), Err(Excess::Depth));
+}
+
+#[test]
+fn the_values_of_a_request_are_bounded_but_not_those_within_a_payload() {
+    let list = |item: &str, count: usize| format!("[{}]", vec![item; count].join(","));
+    let expanded = |field: &str, value: String| expand(raw(&format!("{{\"{field}\":{value}}}")), &start()).map(drop);
+    assert_eq!(expanded("input", list("0", VALUES_MAX - 1)), Ok(()));
+    assert_eq!(expanded("input", list(&list("0", 2 * VALUES_MAX), 1)), Ok(()));
+    assert_eq!(expanded("input", list("0", VALUES_MAX)), Err(Excess::Values));
+    assert_eq!(expanded("links", list("{}", VALUES_MAX)), Err(Excess::Values));
+    let whole = format!(r#"[{{"metadata":{{"encoding":""}},"externalPayloads":{}}}]"#, list("{}", VALUES_MAX));
+    assert_eq!(expanded("input", whole), Err(Excess::Values));
+    let answer = format!("{{\"links\":{}}}", list("{}", VALUES_MAX));
+    assert!(shorten(raw(&answer), &start()).is_ok(), "answers are as long as they are");
 }
