@@ -75,7 +75,8 @@ pub struct State {
     pub(crate) timer_ids: RedBlackTreeMapSync<Arc<str>, i64>,
     /// See `size`.
     pub(crate) items_bytes: usize,
-    pub(crate) properties_bytes: usize,
+    pub(crate) memo_bytes: usize,
+    pub(crate) search_attributes_bytes: usize,
     pub(crate) buffered: RedBlackTreeMapSync<u64, Arc<HistoryEvent>>,
     pub(crate) signal_requests: RedBlackTreeSetSync<Arc<str>>,
     /// The start requests that joined, and the event that tells of each; 0 while it is buffered.
@@ -147,7 +148,8 @@ impl State {
             timers: RedBlackTreeMapSync::new_sync(),
             timer_ids: RedBlackTreeMapSync::new_sync(),
             items_bytes: 0,
-            properties_bytes: 0,
+            memo_bytes: 0,
+            search_attributes_bytes: 0,
             buffered: RedBlackTreeMapSync::new_sync(),
             signal_requests: RedBlackTreeSetSync::new_sync(),
             request_ids: RedBlackTreeMapSync::new_sync(),

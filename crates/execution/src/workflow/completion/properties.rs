@@ -1,6 +1,5 @@
 //! The commands that change search attributes and memo.
 
-use prost::Message;
 use temporalio_protos::temporal::api::command::v1::{
     ModifyWorkflowPropertiesCommandAttributes, UpsertWorkflowSearchAttributesCommandAttributes,
 };
@@ -68,7 +67,7 @@ pub(crate) fn modify_properties(
     if bytes > turn.step.limits.blob_bytes_max {
         return Err(Fail::run(cause, "ModifyWorkflowPropertiesCommandAttributes exceeds size limit."));
     }
-    if properties::merged_memo(&turn.step.state, &upserted).encoded_len() > turn.step.limits.memo_bytes_max {
+    if properties::memo_bytes_with(&turn.step.state, &upserted) > turn.step.limits.memo_bytes_max {
         return Err(Fail::run(cause, "ModifyWorkflowPropertiesCommandAttributes. Memo exceeds size limit."));
     }
     turn.event(Attributes::WorkflowPropertiesModifiedEventAttributes(WorkflowPropertiesModifiedEventAttributes {

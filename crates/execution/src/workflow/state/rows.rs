@@ -251,7 +251,8 @@ impl State {
         }
         outgoing::index(&mut state);
         state.items_bytes = size::items_bytes(&state);
-        state.properties_changed();
+        state.memo_bytes = state.memo.as_deref().map_or(0, Message::encoded_len);
+        state.search_attributes_changed();
         updates::order_admitted(&mut state);
         Ok(state)
     }

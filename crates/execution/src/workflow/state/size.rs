@@ -11,7 +11,7 @@ use crate::workflow::state::State;
 /// details, buffered events, request ids of signals, memo and search attributes. Inputs of
 /// activities are part of history.
 pub(crate) fn state_bytes(state: &State) -> usize {
-    state.items_bytes + state.properties_bytes
+    state.items_bytes + state.memo_bytes + state.search_attributes_bytes
 }
 
 /// Of all items, from nothing.
@@ -35,9 +35,8 @@ impl State {
         self.core.state_transition_count.unsigned_abs()
     }
 
-    pub(crate) fn properties_changed(&mut self) {
-        let memo = self.memo.as_deref().map_or(0, Message::encoded_len);
-        self.properties_bytes = memo + self.search_attributes.as_deref().map_or(0, Message::encoded_len);
+    pub(crate) fn search_attributes_changed(&mut self) {
+        self.search_attributes_bytes = self.search_attributes.as_deref().map_or(0, Message::encoded_len);
     }
 
     pub(crate) fn item_added(&mut self, bytes: usize) {
