@@ -6,6 +6,7 @@ use api::Error;
 use base::NamespaceId;
 use bytes::Bytes;
 use cluster::{Namespace, NamespaceChange, Place};
+use prost::Message as _;
 use prost_types::Duration;
 use temporalio_protos::temporal::api::enums::v1::{ArchivalState, NamespaceState, ReplicationState};
 use temporalio_protos::temporal::api::namespace::v1::{
@@ -25,6 +26,8 @@ use crate::{capabilities, validate};
 use ArchivalState::{Disabled, Enabled};
 
 const PAGE_DEFAULT: usize = 100;
+/// Of a namespace as it is described. Each update can add to it, each node has all of them in memory, and clients take answers of 4 MiB.
+const BYTES_MAX: usize = 3 << 20;
 
 pub(super) async fn register(call: Call, (): (), request: RegisterNamespaceRequest) -> Result<Bytes, Error> {
     if request.is_global_namespace {
@@ -62,6 +65,7 @@ pub(super) async fn register(call: Call, (): (), request: RegisterNamespaceReque
         version: 0,
         remove_time: None,
     };
+    check_size(&call, None, &namespace)?;
     match call.backend().change_namespace(NamespaceChange::Register(namespace), call.deadline).await {
         // Another node may have been faster.
         Err(Error::NamespaceAlreadyExists(_)) => Err(already_exists(&request.namespace)),
@@ -157,12 +161,24 @@ async fn change(call: &Call, namespace: &Namespace, changed: &Namespace) -> Resu
     if changed == namespace {
         return Ok(());
     }
+    check_size(call, Some(namespace), changed)?;
     let change = NamespaceChange::Update { namespace: changed.clone(), version: namespace.version };
     call.backend().change_namespace(change, call.deadline).await.map_err(|error| match error {
         // Someone else changed it meanwhile; the same request may be made again.
         Error::FailedPrecondition(text) => Error::Unavailable(text),
         error => error,
     })
+}
+
+/// One that is too large already may change, but not grow.
+fn check_size(call: &Call, before: Option<&Namespace>, namespace: &Namespace) -> Result<(), Error> {
+    let bytes_of = |namespace| description(namespace, call).encoded_len();
+    match bytes_of(namespace) {
+        bytes if bytes > BYTES_MAX && bytes > before.map_or(0, bytes_of) => Err(validate::invalid(format!(
+            "description, owner, data and configuration of the namespace would have {bytes} bytes; the limit is {BYTES_MAX}"
+        ))),
+        _ => Ok(()),
+    }
 }
 
 fn update_info(namespace: &mut Namespace, info: UpdateNamespaceInfo) -> Result<(), Error> {

@@ -153,3 +153,22 @@ async fn the_server_describes_itself_truthfully() {
     let by_id = DescribeNamespaceRequest { id: DEFAULT_ID.into(), ..Default::default() };
     call(&service, "DescribeNamespace", &by_id).await.unwrap();
 }
+
+#[tokio::test]
+async fn a_namespace_does_not_grow_beyond_what_clients_can_be_told() {
+    let service = Fake::new().service();
+    let data = |key: &str, megabytes: usize| HashMap::from([(key.to_owned(), "x".repeat(megabytes << 20))]);
+    let update = |data| {
+        let update_info = Some(UpdateNamespaceInfo { data, ..Default::default() });
+        UpdateNamespaceRequest { namespace: "shop".into(), update_info, ..Default::default() }
+    };
+    let at_once =
+        call(&service, "RegisterNamespace", &RegisterNamespaceRequest { data: data("a", 3), ..register("shop") }).await;
+    call(&service, "RegisterNamespace", &register("shop")).await.unwrap();
+    call(&service, "UpdateNamespace", &update(data("a", 2))).await.unwrap();
+    for refused in [at_once, call(&service, "UpdateNamespace", &update(data("b", 1))).await] {
+        assert!(refused.unwrap_err().message().ends_with("bytes; the limit is 3145728"));
+    }
+    call(&service, "UpdateNamespace", &update(data("a", 1))).await.unwrap();
+    call(&service, "UpdateNamespace", &update(data("b", 1))).await.unwrap();
+}
