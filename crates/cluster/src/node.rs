@@ -26,7 +26,7 @@ use crate::join::Joining;
 use crate::liveness::Liveness;
 use crate::metadata::proto::{ClusterRecord, DirectoryRecord, NodeRecord, NodeState};
 use crate::metadata::{self, Birth, LoadError, Proposer, Registry};
-use crate::peer::{NEWEST_VERSION, OLDEST_VERSION, Peers, World};
+use crate::peer::{NEWEST_VERSION, OLDEST_VERSION, Peers, RAFT_FRAME_BYTES_MAX, World};
 use crate::placement::{self, ShardMap};
 use crate::reconcile::Reconciler;
 use crate::replicas::Replicas;
@@ -552,6 +552,7 @@ fn hello(config: &Config, entropy: &dyn Entropy, start: u64) -> Hello {
         cluster_id: config.cluster_id.clone(),
         protocol_version: OLDEST_VERSION,
         newest_version: NEWEST_VERSION,
+        raft_frame_bytes_max: RAFT_FRAME_BYTES_MAX as u64,
         incarnation: entropy.next_u64(),
         shards: config.shards,
         start,

@@ -40,6 +40,7 @@ use connection::{Connection, Received};
 use hello::GOSSIP_VERSION;
 use hello::{HelloError, Knock};
 pub(crate) use hello::{NEWEST_VERSION, OLDEST_VERSION, answer as reply, ask, common_version, listen};
+pub(crate) use wire::RAFT_FRAME_BYTES_MAX;
 
 use crate::formation::Formation;
 use crate::gossip::DEAD_AFTER;
@@ -490,9 +491,10 @@ impl Peers {
 
     /// Uses the connection until it ends. An older one to the same node is closed.
     async fn run(&self, established: Established) {
-        let Established { io, received, node, incarnation, version } = established;
+        let Established { io, received, theirs, version } = established;
+        let node = NodeId(theirs.node_id);
         let Some(link) = self.link(node) else { return };
-        let connection = Connection::new(node, incarnation, version);
+        let connection = Connection::new(&theirs, version);
         let older = link.current.lock().expect("no panic while held").replace(Arc::clone(&connection));
         if let Some(older) = older {
             older.close();
@@ -546,8 +548,7 @@ impl Link {
 pub(crate) struct Established {
     io: Box<dyn Io>,
     received: Received,
-    node: NodeId,
-    incarnation: u64,
+    theirs: Box<Hello>,
     version: u32,
 }
 

@@ -19,6 +19,6 @@ pub use kv::{
 pub use pair::{PairError, StoreId, checkpoint_pair, open_pair};
 pub use space::{Directory, DiskReserve, ReserveError, Space, SpaceLevel, Volume};
 pub use wal::{
-    Completion, GroupId, GroupLog, HelpConfig, Helper, LOG_VERSION, LogEntry, MetaKey, Position, SYNC_BUCKETS, Wal,
-    WalConfig, WalError, WalStats,
+    Completion, ENTRY_BYTES_MAX, GroupId, GroupLog, HelpConfig, Helper, LOG_VERSION, LogEntry, MetaKey, Position,
+    SYNC_BUCKETS, Wal, WalConfig, WalError, WalStats,
 };

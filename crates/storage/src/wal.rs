@@ -49,6 +49,7 @@ use spares::Spares;
 use stats::Counters;
 use writer::{Next, Writer};
 
+pub use group::ENTRY_BYTES_MAX;
 pub use help::{HelpConfig, Helper};
 pub use segment::VERSION as LOG_VERSION;
 pub use stats::{SYNC_BUCKETS, WalStats};

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use api::Error;
 use api::internal::frame::Body;
-use api::internal::{Frame, RaftMessage};
+use api::internal::{Frame, Hello, RaftMessage};
 use base::NodeId;
 use bytes::{Bytes, BytesMut};
 use prost::Message;
@@ -30,8 +30,8 @@ use crate::Services;
 /// How much is handed to the socket at once; what comes later and is urgent waits for it.
 const WRITE_BYTES_MAX: usize = 128 << 10;
 const READ_BYTES: usize = 64 << 10;
-/// Leaves room for the envelope around a request that is just small enough.
-const BODY_BYTES_MAX: usize = FRAME_BYTES_MAX - 1024;
+/// What a frame has beside a request of Raft.
+const ENVELOPE_BYTES_MAX: usize = 1024;
 /// For so long a Raft request may wait for its turn: a full queue at some 5 Mbit a second.
 const QUEUED_MAX: Duration = Duration::from_secs(60);
 
@@ -70,6 +70,8 @@ pub(crate) struct Connection {
     pub(crate) incarnation: u64,
     /// Of the protocol.
     pub(crate) version: u32,
+    /// As the peer takes them.
+    raft_frame_bytes_max: usize,
     pub(super) outbox: Outbox,
     pending: Mutex<Pending>,
     opened: Instant,
@@ -79,11 +81,14 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    pub(crate) fn new(peer: NodeId, incarnation: u64, version: u32) -> Arc<Self> {
+    pub(crate) fn new(theirs: &Hello, version: u32) -> Arc<Self> {
         Arc::new(Self {
-            peer,
-            incarnation,
+            peer: NodeId(theirs.node_id),
+            incarnation: theirs.incarnation,
             version,
+            raft_frame_bytes_max: usize::try_from(theirs.raft_frame_bytes_max)
+                .unwrap_or(usize::MAX)
+                .max(FRAME_BYTES_MAX),
             outbox: Outbox::new(),
             pending: Mutex::default(),
             opened: Instant::now(),
@@ -205,7 +210,7 @@ impl Connection {
         body: Bytes,
         deadline: Instant,
     ) -> Result<(PendingGuard, oneshot::Receiver<Body>, Option<Departure>), CallFailure> {
-        if body.len() > BODY_BYTES_MAX {
+        if body.len() + ENVELOPE_BYTES_MAX > self.raft_frame_bytes_max {
             return Err(CallFailure::TooLarge);
         }
         let (guard, answer) = self.register(Cancel::Never)?;
@@ -246,7 +251,7 @@ impl Connection {
         services: &Services,
     ) -> String {
         let Received { mut input, mut decoder } = received;
-        decoder.allow(FRAME_BYTES_MAX);
+        decoder.trust();
         let mut served = Served::new(Arc::clone(self));
         loop {
             loop {
@@ -349,6 +354,19 @@ mod tests {
 
     use super::*;
 
+    /// An older one would end the connection, with all else that is on it.
+    #[test]
+    fn a_raft_request_is_as_large_as_the_peer_has_said_it_may_be() {
+        let queue = |raft_frame_bytes_max| {
+            let connection = Connection::new(&Hello { raft_frame_bytes_max, ..Hello::default() }, 1);
+            connection.queue_raft(1, vec![0; 40 << 20].into(), Instant::now()).map(drop)
+        };
+        assert_eq!(
+            [0, 40 << 20, 41 << 20].map(queue),
+            [Err(CallFailure::TooLarge), Err(CallFailure::TooLarge), Ok(())]
+        );
+    }
+
     #[tokio::test(start_paused = true)]
     async fn the_time_of_a_large_raft_request_begins_when_it_has_left() {
         let second = Duration::from_secs(1);
@@ -356,7 +374,7 @@ mod tests {
         for (bytes, leaves, ends) in
             [(10, 9 * second, second), (large, 9 * second, 10 * second), (large, never, QUEUED_MAX + second)]
         {
-            let (connection, began) = (Connection::new(NodeId(2), 1, 1), Instant::now());
+            let (connection, began) = (Connection::new(&Hello::default(), 1), Instant::now());
             let call = connection.call_raft(1, vec![0; bytes].into(), second);
             let (took, ()) = tokio::join!(async { call.await.err().map(|_| began.elapsed()) }, async {
                 sleep(leaves).await;

@@ -90,7 +90,7 @@ pub(crate) async fn dial(
         Err(HelloError::Refused(format!("node {} answers at the address of node {node}", theirs.node_id)))
     };
     match is_expected.and_then(|()| check(mine, &theirs)).and_then(|version| judge(&theirs).map(|()| version)) {
-        Ok(version) => Ok(Established { io, received, node, incarnation: theirs.incarnation, version }),
+        Ok(version) => Ok(Established { io, received, theirs: Box::new(theirs), version }),
         Err(refused) => {
             // The other side believes that all is well.
             answer(io, Body::Error(Error::PermissionDenied(refused.to_string()).into())).await;
@@ -126,7 +126,7 @@ pub(crate) async fn accept(
             timeout(HELLO_TIMEOUT, send(&mut io, Body::Hello(Box::new(mine))))
                 .await
                 .map_err(|_| HelloError::Timeout)??;
-            Ok(Knock::Peer(Established { io, received, node, incarnation: theirs.incarnation, version }))
+            Ok(Knock::Peer(Established { io, received, theirs: Box::new(theirs), version }))
         }
         Err(refused) => {
             let error = match &refused {

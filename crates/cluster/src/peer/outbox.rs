@@ -9,7 +9,7 @@ use storage::GroupId;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::{Instant, timeout_at};
 
-use super::wire::{CHUNK_BYTES_MAX, Lane, put_chunk};
+use super::wire::{CHUNK_BYTES_MAX, FRAME_BYTES_MAX, Lane, put_chunk};
 
 /// Up to this size a frame is small: heartbeats, votes, most appends, most calls and answers.
 const SMALL_BYTES_MAX: usize = 16 << 10;
@@ -264,15 +264,16 @@ impl State {
     }
 }
 
+/// A frame that is larger than usual ones can be costs no more, or it would never have room.
 fn cost(frame: &Bytes) -> u32 {
-    u32::try_from(frame.len() + FRAME_OVERHEAD_BYTES).unwrap_or(u32::MAX)
+    u32::try_from(frame.len().min(FRAME_BYTES_MAX) + FRAME_OVERHEAD_BYTES).unwrap_or(u32::MAX)
 }
 
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
 
-    use super::super::wire::{Decoder, FRAME_BYTES_MAX};
+    use super::super::wire::Decoder;
     use super::*;
 
     fn frame(name: u8, size: usize) -> Bytes {

@@ -26,6 +26,9 @@ pub(crate) const LANES: usize = 3;
 pub(crate) const CHUNK_BYTES_MAX: usize = 64 << 10;
 /// The most bytes of one frame; bounds what a peer can make this node buffer.
 pub(crate) const FRAME_BYTES_MAX: usize = 16 << 20;
+/// The same on the lane of large Raft messages. An entry cannot be divided, and one that the log has taken but no follower
+/// can get stops its group: there is room for the largest, and for the others of its append.
+pub(crate) const RAFT_FRAME_BYTES_MAX: usize = storage::ENTRY_BYTES_MAX + FRAME_BYTES_MAX;
 
 const HEADER_BYTES: usize = 4;
 const LAST: u8 = 0x80;
@@ -57,17 +60,18 @@ pub(crate) fn put_chunk(out: &mut BytesMut, lane: Lane, frame: &mut Bytes) -> bo
 #[derive(Debug)]
 pub(crate) struct Decoder {
     partial: [BytesMut; LANES],
-    frame_bytes_max: usize,
+    frame_bytes_max: [usize; LANES],
 }
 
 impl Decoder {
     pub(crate) fn new(frame_bytes_max: usize) -> Self {
-        Self { partial: Default::default(), frame_bytes_max }
+        Self { partial: Default::default(), frame_bytes_max: [frame_bytes_max; LANES] }
     }
 
     /// A peer that has introduced itself may send bigger frames.
-    pub(crate) fn allow(&mut self, frame_bytes_max: usize) {
-        self.frame_bytes_max = frame_bytes_max;
+    pub(crate) fn trust(&mut self) {
+        self.frame_bytes_max = [FRAME_BYTES_MAX; LANES];
+        self.frame_bytes_max[Lane::Bulk as usize] = RAFT_FRAME_BYTES_MAX;
     }
 
     /// Takes chunks off the front of `input` until a frame is complete; `None` when more
@@ -83,8 +87,9 @@ impl Decoder {
             if length > CHUNK_BYTES_MAX {
                 return Err(WireError::Chunk(length));
             }
-            if partial.len() + length > self.frame_bytes_max {
-                return Err(WireError::Frame(self.frame_bytes_max));
+            let frame_bytes_max = self.frame_bytes_max[usize::from(lane)];
+            if partial.len() + length > frame_bytes_max {
+                return Err(WireError::Frame(frame_bytes_max));
             }
             if input.len() < HEADER_BYTES + length {
                 input.reserve(HEADER_BYTES + length - input.len());
@@ -129,6 +134,17 @@ mod tests {
             }
         }
         out
+    }
+
+    #[test]
+    fn only_raft_has_frames_beyond_the_usual_bound() {
+        for lane in ALL {
+            let mut frames = [const { Vec::new() }; LANES];
+            frames[lane as usize].push(vec![0; FRAME_BYTES_MAX + 1].into());
+            let mut decoder = Decoder::new(0);
+            decoder.trust();
+            assert_eq!(decoder.decode(&mut encode(frames, &[0])).is_ok(), lane == Lane::Bulk, "{lane:?}");
+        }
     }
 
     proptest! {
@@ -177,7 +193,7 @@ mod tests {
         let mut input = BytesMut::new();
         put_chunk(&mut input, Lane::Calls, &mut frame);
         assert_eq!(decoder.decode(&mut input.clone()), Err(WireError::Frame(10)));
-        decoder.allow(11);
+        decoder.trust();
         assert_eq!(decoder.decode(&mut input), Ok(Some(Bytes::from_static(&[0; 11]))));
         let mut input = BytesMut::from(&[7, 0, 0, 0][..]);
         assert_eq!(decoder.decode(&mut input), Err(WireError::Lane(7)));

@@ -7,6 +7,7 @@ mod configuration;
 mod dynamic;
 mod handles;
 mod joining;
+mod large_steps;
 mod lists;
 mod metrics;
 mod process;

@@ -17,8 +17,8 @@ use super::{Completion, GroupId, LogEntry, MetaKey, WalError};
 /// A big append is split into records of about this size, so that a reader of one entry
 /// does not read megabytes. A power cut may then keep a first part of the append.
 const RECORD_BYTES_TARGET: usize = 256 << 10;
-/// Far above what Raft proposes; a segment is addressed by 32 bits.
-const ENTRY_BYTES_MAX: usize = 256 << 20;
+/// Of an entry of the log. Above what one step of a workflow can write within the usual limits; a segment is addressed by 32 bits.
+pub const ENTRY_BYTES_MAX: usize = 256 << 20;
 /// What an entry in memory costs beyond its payload.
 const TAIL_ENTRY_BYTES: usize = 64;
 /// Room for so many places is kept by a group that has few.
