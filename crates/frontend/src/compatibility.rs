@@ -252,7 +252,16 @@ pub fn document() -> String {
          `grpc.health.v1.Health` and server reflection (`v1`, `v1alpha`) are served too.\n\n\
          Unlike on the official server, any call of 32 KiB or more gets `RESOURCE_EXHAUSTED` while such calls have used up\n\
          `limits.in-flight-size`. SDKs repeat it. Of two calls that are under way at once, a small one may pass a large one. Pages\n\
-         end by their bytes, too, and then have fewer entries than were asked for: of histories at 2 MiB, of lists at 8 MiB.\n",
+         end by their bytes, too, and then have fewer entries than were asked for: of histories at 2 MiB, of lists at 8 MiB.\n\n\
+         These bounds are ours, too ([why](rfd/0037-what-one-request-can-do.md)). Beyond them the answer is `INVALID_ARGUMENT`, but for the last:\n\n\
+         | what | at most |\n|---|---|\n\
+         | a query for executions, schedules or workers | 200,000 words, values and signs; nested 100 deep |\n\
+         | all texts that a query searches for | 10,000 words |\n\
+         | a query for workers | 1,000 comparisons |\n\
+         | a request, once it is decoded | 128 MiB of memory: some 100,000 commands |\n\
+         | a request in JSON | 50,000 fields and items of lists, of which a payload is one |\n\
+         | a namespace, as it is described | 3 MiB |\n\
+         | a failure and its causes | 80; further causes are left out, and a request that is nested more than 100 deep is malformed |\n",
         METHODS.len(),
         count(State::Complete),
         count(State::Partial),
