@@ -120,7 +120,7 @@ fn copy_staging(store: &Store, mut observed: Option<&mut Batch>) -> Result<(), i
 
 pub(crate) fn clear_staging(store: &Store) -> Result<(), io::Error> {
     let (start, end) = keys::staging_range(store.group);
-    let is_clear = store.kv.scan(&Scan::range(start, end, 1)).map_err(io::Error::other)?.is_empty();
+    let is_clear = store.kv.scan(&Scan::range(start, end, 1).without_values()).map_err(io::Error::other)?.is_empty();
     if is_clear && staged(store)?.is_none() {
         return Ok(());
     }

@@ -79,6 +79,8 @@ pub struct Scan {
     pub limit: usize,
     /// The page ends with the pair that brings keys and values to so many bytes.
     pub bytes_max: usize,
+    /// Values come back empty, and large ones are not read.
+    pub keys_only: bool,
 }
 
 impl Scan {
@@ -86,7 +88,7 @@ impl Scan {
     #[must_use]
     pub fn range(start: impl Into<Bytes>, end: impl Into<Bytes>, limit: usize) -> Self {
         let (start, end) = (Bound::Included(start.into()), Bound::Excluded(end.into()));
-        Self { start, end, reverse: false, limit, bytes_max: usize::MAX }
+        Self { start, end, reverse: false, limit, bytes_max: usize::MAX, keys_only: false }
     }
 
     /// All keys that begin with `prefix`, ascending.
@@ -94,13 +96,20 @@ impl Scan {
     pub fn prefix(prefix: impl Into<Bytes>, limit: usize) -> Self {
         let prefix = prefix.into();
         let end = behind_prefix(&prefix).map_or(Bound::Unbounded, |end| Bound::Excluded(end.into()));
-        Self { start: Bound::Included(prefix), end, reverse: false, limit, bytes_max: usize::MAX }
+        Self { start: Bound::Included(prefix), end, reverse: false, limit, bytes_max: usize::MAX, keys_only: false }
     }
 
     /// Pages that hold few pairs when these are large.
     #[must_use]
     pub fn up_to_bytes(mut self, bytes_max: usize) -> Self {
         self.bytes_max = bytes_max;
+        self
+    }
+
+    /// For who wants to know only which keys there are.
+    #[must_use]
+    pub fn without_values(mut self) -> Self {
+        self.keys_only = true;
         self
     }
 
@@ -123,6 +132,11 @@ impl Scan {
             }
         };
         (!is_empty && self.limit > 0).then_some((start, end))
+    }
+
+    /// What a page has of a value.
+    fn wanted<'a>(&self, value: &'a [u8]) -> &'a [u8] {
+        if self.keys_only { &[] } else { value }
     }
 
     /// Whether a page is complete with so many pairs and bytes.

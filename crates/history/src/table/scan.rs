@@ -123,7 +123,7 @@ pub(crate) fn cells_ahead(cell: Cell, cells: CellRange) -> impl Iterator<Item = 
 
 /// The next cell that has rows in any table, or `end`: in a small store, few have.
 fn next_used(kv: &dyn Kv, start: u16, end: u16) -> Result<u16, KvError> {
-    let next = kv.scan(&Scan::range(start.to_be_bytes().to_vec(), end.to_be_bytes().to_vec(), 1))?;
+    let next = kv.scan(&Scan::range(start.to_be_bytes().to_vec(), end.to_be_bytes().to_vec(), 1).without_values())?;
     Ok(next.first().map_or(end, |(key, _)| cell_of(key)))
 }
 

@@ -38,7 +38,7 @@ use bytes::Bytes;
 use self::compaction::Setback;
 use self::file::{BlockCache, BlockWeight, SortedFile, Writer, file_name};
 use self::filter::KeyHash;
-use self::layer::{Found, Layer, Merge, Way, join_ranges};
+use self::layer::{Found, Layer, Merge, Value, Way, join_ranges};
 use self::manifest::Manifest;
 use self::memtable::Memtable;
 pub use self::prefix::PrefixExtractor;
@@ -72,7 +72,7 @@ const ROWS_PER_RANGE: u64 = 4;
 const HIDING_SAMPLES: u64 = 4096;
 /// Of rows, between two looks of a merge at what goes on around it.
 const LOOK_UP_BYTES: usize = 1 << 20;
-/// Rows of the active memtable that are looked at beyond those that a page needs.
+/// Deletions of the active memtable that are copied at first, beside the rows that a page needs.
 const PAGE_SLACK_ROWS: usize = 32;
 
 /// The state in sorted files on a [`Disk`].
@@ -167,17 +167,17 @@ impl Kv for LsmKv {
     /// Copies what it needs of the active memtable, so that writers do not wait for the disk.
     fn scan(&self, scan: &Scan) -> Result<Pairs, KvError> {
         let Some(bounds) = scan.bounds() else { return Ok(Vec::new()) };
-        let (mut rows_max, mut bytes_max) = (scan.limit.saturating_add(PAGE_SLACK_ROWS), scan.bytes_max.max(1));
+        let mut rows_max = scan.limit.saturating_add(PAGE_SLACK_ROWS);
         loop {
             let (version, (part, edge)) = {
                 let state = self.shared.read();
-                (Arc::clone(&state.version), state.active.part(bounds, scan.reverse, (rows_max, bytes_max)))
+                (Arc::clone(&state.version), state.active.part(scan, bounds, rows_max))
             };
             // Short only when much of it was deletions: once more, with more of it.
             if let Some(pairs) = version.scan(Some(&part), edge.as_deref(), scan)? {
                 return Ok(pairs);
             }
-            (rows_max, bytes_max) = (rows_max.saturating_mul(8), bytes_max.saturating_mul(8));
+            rows_max = rows_max.saturating_mul(8);
         }
     }
 
@@ -365,10 +365,14 @@ impl Version {
                 if !is_known {
                     return Ok(None);
                 }
-                if let Some(value) = value {
-                    bytes += key.len() + value.len();
-                    pairs.push((Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)));
-                }
+                let value = match value {
+                    Value::Deleted => continue,
+                    _ if scan.keys_only => Bytes::new(),
+                    Value::Bytes(value) => Bytes::copy_from_slice(value),
+                    Value::Large(value) => value.read()?,
+                };
+                bytes += key.len() + value.len();
+                pairs.push((Bytes::copy_from_slice(key), value));
             }
             Ok((edge.is_none() || scan.is_full(pairs.len(), bytes)).then_some(pairs))
         };
@@ -502,7 +506,7 @@ impl Shared {
             let mut bytes = 0;
             while merge.advance()? {
                 let Some((key, value)) = merge.row() else { break };
-                bytes += key.len() + value.map_or(0, <[u8]>::len);
+                bytes += key.len() + value.bytes();
                 if bytes >= LOOK_UP_BYTES {
                     bytes = 0;
                     look_up()?;
@@ -510,17 +514,18 @@ impl Shared {
                 let hash = KeyHash::of(key);
                 let is_hiding = || older.iter().any(|file| file.may_hold(hash));
                 writer.facts.hiding += match value {
-                    None if is_hiding() => 1,
-                    None => continue,
-                    Some(_) if hash.is_one_of(stride) && is_hiding() => stride,
-                    Some(_) => 0,
+                    Value::Deleted if is_hiding() => 1,
+                    Value::Deleted => continue,
+                    _ if hash.is_one_of(stride) && is_hiding() => stride,
+                    _ => 0,
                 };
                 writer.add(key, hash, value)?;
             }
             if !older.is_empty() {
+                let facts = merging::facts_of(older);
                 join_ranges(layers.iter().copied(), |start, end| {
-                    let hidden: u64 = older.iter().map(|file| file.rows_between(start, end)).sum();
-                    writer.facts.hiding += hidden.max(ROWS_PER_RANGE);
+                    let hidden = older.iter().map(|file| file.bytes_between(start, end)).sum();
+                    writer.facts.hiding += compaction::as_rows(hidden, &facts).max(ROWS_PER_RANGE);
                     writer.add_range(start, end)
                 })?;
             }

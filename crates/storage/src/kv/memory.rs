@@ -131,7 +131,7 @@ fn scan_map(map: &Map, scan: &Scan) -> Pairs {
         (count, bytes) = (count + 1, bytes + key.len() + value.len());
         has_room
     };
-    let pairs = map.range::<[u8], _>(bounds).map(|(key, value)| (key.clone(), value.clone()));
+    let pairs = map.range::<[u8], _>(bounds).map(|(key, value)| (key.clone(), value.slice_ref(scan.wanted(value))));
     if scan.reverse { pairs.rev().take_while(has_room).collect() } else { pairs.take_while(has_room).collect() }
 }
 

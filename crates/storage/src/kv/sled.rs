@@ -265,15 +265,17 @@ fn merge<'a>(
         if order.is_le() {
             let pair = stored.next().transpose()?;
             if let Some((key, value)) = pair.filter(|_| order.is_lt()) {
+                let value = scan.wanted(&value);
                 bytes += key.len() + value.len();
-                pairs.push((copy(&key), copy(&value)));
+                pairs.push((copy(&key), Bytes::copy_from_slice(value)));
             }
         }
         if order.is_ge()
             && let Some((key, Some(value))) = overlay.next()
         {
+            let value = value.slice_ref(scan.wanted(value));
             bytes += key.len() + value.len();
-            pairs.push((key.clone(), value.clone()));
+            pairs.push((key.clone(), value));
         }
     }
     Ok(pairs)

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
-use storage::{Batch, Engine, Op, Pairs, Scan};
+use storage::{Batch, Engine, Kv, LsmConfig, LsmKv, MemoryDisk, Op, Pairs, Scan};
 
-use crate::engines::{ENGINES, Store};
+use crate::engines::{ENGINES, PREFIXES, Store};
 
 type Model = BTreeMap<Bytes, Bytes>;
 
@@ -24,8 +25,11 @@ fn key() -> impl Strategy<Value = Bytes> {
     prop::collection::vec(prop::sample::select(vec![0u8, 1, 2, 255]), 1..4).prop_map(Bytes::from)
 }
 
-fn op() -> impl Strategy<Value = Op> {
-    let value = prop::collection::vec(any::<u8>(), 0..6).prop_map(Bytes::from);
+fn small() -> impl Strategy<Value = Bytes> {
+    prop::collection::vec(any::<u8>(), 0..6).prop_map(Bytes::from)
+}
+
+fn op(value: impl Strategy<Value = Bytes>) -> impl Strategy<Value = Op> {
     prop_oneof![
         4 => (key(), value).prop_map(|(key, value)| Op::Put { key, value }),
         2 => key().prop_map(|key| Op::Delete { key }),
@@ -37,13 +41,17 @@ fn bound() -> impl Strategy<Value = Bound<Bytes>> {
     prop_oneof![Just(Bound::Unbounded), key().prop_map(Bound::Included), key().prop_map(Bound::Excluded),]
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn any_scan() -> impl Strategy<Value = Scan> {
     let bytes_max = prop_oneof![Just(usize::MAX), 0..12usize];
-    let scan = (bound(), bound(), any::<bool>(), 0..8usize, bytes_max)
-        .prop_map(|(start, end, reverse, limit, bytes_max)| Step::Scan(Scan { start, end, reverse, limit, bytes_max }));
+    (bound(), bound(), any::<bool>(), 0..8usize, bytes_max, prop::bool::weighted(0.2)).prop_map(
+        |(start, end, reverse, limit, bytes_max, keys_only)| Scan { start, end, reverse, limit, bytes_max, keys_only },
+    )
+}
+
+fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
-        8 => prop::collection::vec(op(), 0..6).prop_map(|ops| Step::Write(Batch { ops })),
-        6 => scan,
+        8 => prop::collection::vec(op(small()), 0..6).prop_map(|ops| Step::Write(Batch { ops })),
+        6 => any_scan().prop_map(Step::Scan),
         2 => Just(Step::Snapshot),
         1 => Just(Step::CheckpointAndReopen),
     ]
@@ -76,6 +84,9 @@ fn scan(model: &Model, scan: &Scan) -> Pairs {
     if scan.reverse {
         pairs.reverse();
     }
+    if scan.keys_only {
+        pairs.iter_mut().for_each(|(_, value)| value.clear());
+    }
     pairs.truncate(scan.limit);
     let mut bytes = 0;
     let full = pairs.iter().position(|(key, value)| {
@@ -99,7 +110,7 @@ fn check(engine: Engine, steps: &[Step]) {
             Step::Scan(range) => {
                 assert_eq!(store.kv().scan(range).unwrap(), scan(&model, range));
                 for (snapshot, model) in &snapshots {
-                    let snapshot: &std::sync::Arc<dyn storage::KvSnapshot> = snapshot;
+                    let snapshot: &Arc<dyn storage::KvSnapshot> = snapshot;
                     assert_eq!(snapshot.scan(range).unwrap(), scan(model, range));
                 }
             }
@@ -115,13 +126,16 @@ fn check(engine: Engine, steps: &[Step]) {
     assert_eq!(store.kv().scan(&everything).unwrap(), scan(&model, &everything));
 }
 
+fn runner(cases: u32) -> TestRunner {
+    let config = Config { cases, failure_persistence: None, max_shrink_iters: 200, ..Config::default() };
+    let seed = proptest::test_runner::TestRng::deterministic_rng(config.rng_algorithm);
+    TestRunner::new_with_rng(config, seed)
+}
+
 #[test]
 fn engines_behave_like_a_map() {
     for engine in ENGINES {
-        let cases = if engine == Engine::Memory { 256 } else { 16 };
-        let config = Config { cases, failure_persistence: None, max_shrink_iters: 200, ..Config::default() };
-        let seed = proptest::test_runner::TestRng::deterministic_rng(config.rng_algorithm);
-        let mut runner = TestRunner::new_with_rng(config, seed);
+        let mut runner = runner(if engine == Engine::Memory { 256 } else { 16 });
         let steps = prop::collection::vec(step(), 1..40);
         let outcome = runner.run(&steps, |steps| {
             check(engine, &steps);
@@ -129,4 +143,29 @@ fn engines_behave_like_a_map() {
         });
         outcome.unwrap();
     }
+}
+
+/// Each batch becomes a file of several blocks, and they are enough to be merged.
+#[test]
+fn so_do_files_with_rows_of_any_size() {
+    let lengths = prop::sample::select(vec![5 << 10, (32 << 10) - 1, 32 << 10, 40 << 10]);
+    let long = (any::<u8>(), lengths).prop_map(|(byte, len)| Bytes::from(vec![byte; len]));
+    let ops = prop::collection::vec(op(prop_oneof![small(), long]), 0..24);
+    let rounds = prop::collection::vec((ops, prop::collection::vec((any_scan(), key()), 24)), 1..12);
+    let outcome = runner(96).run(&rounds, |rounds| {
+        let config = LsmConfig { has_thread: false, prefixes: PREFIXES, ..LsmConfig::default() };
+        let (disk, mut model) = (MemoryDisk::new(), Model::new());
+        for (ops, reads) in rounds {
+            let (kv, batch) = (LsmKv::open(Arc::new(disk.clone()), config).unwrap(), Batch { ops });
+            write(&mut model, &batch);
+            kv.write(batch).unwrap();
+            kv.checkpoint().unwrap();
+            for (range, key) in reads {
+                prop_assert!(kv.scan(&range).unwrap() == scan(&model, &range), "{range:?}");
+                prop_assert!(kv.get(&key).unwrap().as_ref() == model.get(&key), "{key:?}");
+            }
+        }
+        Ok(())
+    });
+    assert!(outcome.is_ok(), "{:.500}", outcome.unwrap_err().to_string());
 }

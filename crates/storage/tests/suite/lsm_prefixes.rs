@@ -118,8 +118,8 @@ fn what_is_read_ahead_is_what_is_read_then() {
     assert_eq!((disk.reads() - before, disk.unannounced_reads()), (2 * u64::from(OWNERS), unannounced));
 
     // Without a prefix every file may have something.
-    kv.read_ahead(Ahead::From(b"a"));
-    assert_eq!(kv.scan(&Scan::prefix(b"a".to_vec(), 1)).unwrap(), []);
+    kv.read_ahead(Ahead::From(b"s"));
+    assert_eq!(kv.scan(&Scan::prefix(b"s".to_vec(), 1)).unwrap(), []);
     assert_eq!(disk.unannounced_reads(), unannounced);
 
     // With one the others are left alone.
@@ -127,6 +127,17 @@ fn what_is_read_ahead_is_what_is_read_then() {
     kv.read_ahead(Ahead::From(&[b'r', 0]));
     assert_eq!(rows_of(&kv, 1), 3);
     assert_eq!(disk.unannounced_reads(), unannounced + 1);
+}
+
+#[test]
+fn a_scan_reads_no_block_beyond_its_bounds() {
+    let disk = MemoryDisk::new();
+    let kv = open(&disk, PrefixExtractor::NONE);
+    // Four rows make a block.
+    flush(&kv, |batch| (0..12).for_each(|row| batch.put(vec![row], vec![row; 8 << 10])));
+    let (before, scan) = (disk.reads(), Scan::range(vec![4], vec![8], 100));
+    assert_eq!([scan.clone(), scan.reversed()].map(|scan| kv.scan(&scan).unwrap().len()), [4, 4]);
+    assert_eq!(disk.reads() - before, 2);
 }
 
 #[test]

@@ -8,6 +8,7 @@ mod engines;
 mod kv_conformance;
 mod kv_model;
 mod lsm_faults;
+mod lsm_large_rows;
 mod lsm_merges;
 mod lsm_prefixes;
 mod observed;

@@ -273,7 +273,7 @@ impl Shelf {
     pub(super) fn sweep(&self, is_known: impl Fn(u64) -> bool) -> Result<(), ShelfError> {
         let mut from = key(COLUMN, 0);
         loop {
-            let pairs = self.kv.scan(&Scan::range(from.clone(), vec![PREFIX, COLUMN + 1], 1))?;
+            let pairs = self.kv.scan(&Scan::range(from.clone(), vec![PREFIX, COLUMN + 1], 1).without_values())?;
             let Some((found, _)) = pairs.first() else { return Ok(()) };
             let id = number_of(found);
             if is_known(id) {
@@ -329,7 +329,7 @@ impl Shelf {
 
     /// The first number that no list of changes has.
     pub(super) fn next_number(&self) -> Result<u64, ShelfError> {
-        let last = self.kv.scan(&Scan::prefix(vec![PREFIX, CHANGES], 1).reversed())?;
+        let last = self.kv.scan(&Scan::prefix(vec![PREFIX, CHANGES], 1).reversed().without_values())?;
         Ok(last.first().map_or(0, |(key, _)| number_of(key) + 1))
     }
 

@@ -34,11 +34,7 @@ struct Place {
 impl Block {
     /// `None` when the bytes are not what was written.
     pub(super) fn open(stored: &[u8]) -> Option<Self> {
-        let (crc, covered) = stored.split_first_chunk()?;
-        let (len, compressed) = covered.split_first_chunk()?;
-        if crc32c::crc32c(covered) != u32::from_le_bytes(*crc) {
-            return None;
-        }
+        let (len, compressed) = checked(stored)?.split_first_chunk()?;
         let len = u32::from_le_bytes(*len) as usize;
         let raw = lz4_flex::block::decompress(compressed, len).ok().filter(|raw| raw.len() == len)?;
         Some(Self { rows: places(&raw)?, raw })
@@ -88,6 +84,12 @@ impl Block {
             is_before(&self.raw[place.key as usize..end as usize])
         })
     }
+}
+
+/// What follows the checksum, if it is what was written.
+pub(super) fn checked(stored: &[u8]) -> Option<&[u8]> {
+    let (crc, covered) = stored.split_first_chunk()?;
+    (crc32c::crc32c(covered) == u32::from_le_bytes(*crc)).then_some(covered)
 }
 
 /// Adds a row to the rows of a block, and says where its key is among them.

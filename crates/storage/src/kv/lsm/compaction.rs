@@ -60,6 +60,13 @@ pub(super) fn bytes_of(files: &[Facts]) -> u64 {
     files.iter().map(|file| file.bytes).sum()
 }
 
+/// The share of all rows that this is of all bytes, since bytes are what a merge gives back. Not of one file: its rows may
+/// be far larger than those of the others.
+pub(super) fn as_rows(bytes: u64, files: &[Facts]) -> u64 {
+    let rows: u128 = files.iter().map(|file| u128::from(file.rows)).sum();
+    u64::try_from(rows * u128::from(bytes) / u128::from(bytes_of(files).max(1))).unwrap_or(u64::MAX)
+}
+
 fn hiding(files: &[Facts]) -> u64 {
     files.iter().map(|file| file.hiding).sum()
 }

@@ -12,6 +12,18 @@ pub(super) struct Fence {
     pub(super) from: Box<[u8]>,
     pub(super) offset: u64,
     pub(super) len: u32,
+    /// The block is one large row, whose key is `from`.
+    pub(super) is_large: bool,
+}
+
+impl Fence {
+    pub(super) fn end(&self) -> u64 {
+        self.offset.saturating_add(self.len.into())
+    }
+
+    pub(super) fn may_hold(&self, key: &[u8]) -> bool {
+        !self.is_large || *self.from == *key
+    }
 }
 
 /// Ascending.
@@ -82,7 +94,7 @@ mod tests {
         #[test]
         fn heads_lead_where_whole_keys_do(keys in proptest::collection::btree_set(key(), 0..40), other in key()) {
             let mut fences = Fences::default();
-            keys.iter().for_each(|key| fences.push(Fence { from: key[..].into(), offset: 0, len: 0 }));
+            keys.iter().for_each(|key| fences.push(Fence { from: key[..].into(), offset: 0, len: 0, is_large: false }));
             for key in keys.iter().chain([&other]) {
                 prop_assert_eq!(fences.before(key), keys.iter().filter(|from| *from < key).count());
                 prop_assert_eq!(fences.of(key), keys.iter().rposition(|from| from <= key));

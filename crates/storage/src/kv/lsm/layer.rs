@@ -4,7 +4,7 @@
 use std::io;
 use std::ops::Bound;
 
-use super::file::{FileCursor, SortedFile};
+use super::file::{FileCursor, LargeValue, SortedFile};
 use super::key::Row;
 use super::memtable::Memtable;
 use crate::kv::KeyRange;
@@ -15,6 +15,31 @@ pub(super) enum Found<'a> {
     Deleted,
     /// Ask the next one.
     Nothing,
+}
+
+/// Of a row that a cursor is at.
+#[derive(Clone, Copy)]
+pub(super) enum Value<'a> {
+    Bytes(&'a [u8]),
+    Large(LargeValue<'a>),
+    Deleted,
+}
+
+impl<'a> From<Option<&'a [u8]>> for Value<'a> {
+    fn from(value: Option<&'a [u8]>) -> Self {
+        value.map_or(Self::Deleted, Self::Bytes)
+    }
+}
+
+impl Value<'_> {
+    /// What has to be moved to write it.
+    pub(super) fn bytes(self) -> usize {
+        match self {
+            Self::Bytes(value) => value.len(),
+            Self::Large(value) => value.stored_bytes(),
+            Self::Deleted => 0,
+        }
+    }
 }
 
 /// Keys around one that was asked for, `from <= key < until`, which are in a deleted range
@@ -108,9 +133,9 @@ impl<'a> Cursor<'a> {
     }
 
     /// Nothing behind the last row.
-    pub(super) fn row(&self) -> Option<Row<'_>> {
+    pub(super) fn row(&self) -> Option<(&[u8], Value<'_>)> {
         match self {
-            Self::Memory { now, .. } => *now,
+            Self::Memory { now, .. } => now.map(|(key, value)| (key, value.into())),
             Self::File(cursor) => cursor.row(),
         }
     }
@@ -174,7 +199,7 @@ impl<'a> Merge<'a> {
     }
 
     /// Where the last [`Merge::advance`] has got to.
-    pub(super) fn row(&self) -> Option<Row<'_>> {
+    pub(super) fn row(&self) -> Option<(&[u8], Value<'_>)> {
         self.heads[self.at?].cursor.row()
     }
 
@@ -229,7 +254,7 @@ pub(super) fn join_ranges<'a>(
     loop {
         let starts = cursors.iter().enumerate().filter_map(|(at, cursor)| Some((cursor.row()?.0, at)));
         let Some((_, at)) = starts.min() else { break };
-        if let Some((start, Some(end))) = cursors[at].row() {
+        if let Some((start, Value::Bytes(end))) = cursors[at].row() {
             match &mut open {
                 Some((_, until)) if start <= &until[..] => {
                     if end > &until[..] {

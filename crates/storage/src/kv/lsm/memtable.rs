@@ -7,7 +7,7 @@ use std::ops::Bound;
 use super::key::Row;
 use super::layer::{Found, Span};
 use super::rows::Rows;
-use crate::kv::KeyRange;
+use crate::kv::{KeyRange, Scan};
 
 /// What a deleted range costs beside its keys, about.
 const RANGE_BYTES: usize = 80;
@@ -118,24 +118,22 @@ impl Memtable {
         Span { from: before.map(|(_, end)| end.into()), until: next.map(|(start, _)| start.clone()), is_deleted: false }
     }
 
-    /// A copy of what lies within the bounds, from where the scan begins until it has `rows_max` rows or
-    /// `bytes_max` bytes; and the key of the last row when there may be more.
-    pub(super) fn part(
-        &self,
-        bounds: KeyRange<'_>,
-        reverse: bool,
-        (rows_max, bytes_max): (usize, usize),
-    ) -> (Self, Option<Box<[u8]>>) {
+    /// A copy of what lies within the bounds, from where the scan begins until it fills a page by itself, or has `rows_max`
+    /// rows with its deletions; and the key of the last row when there may be more.
+    pub(super) fn part(&self, scan: &Scan, bounds: KeyRange<'_>, rows_max: usize) -> (Self, Option<Box<[u8]>>) {
         let mut part = Self::default();
-        let mut bytes = 0;
+        let (mut pairs, mut bytes) = (0, 0);
         // Says whether it was the last one for which there is room.
         let copy = |&(key, value): &Row<'_>| {
+            let value = value.map(|value| scan.wanted(value));
             part.rows.insert((key, value));
-            bytes += value.map_or(0, |value| key.len() + value.len());
-            part.rows.len() >= rows_max || bytes >= bytes_max
+            if let Some(value) = value {
+                (pairs, bytes) = (pairs + 1, bytes + key.len() + value.len());
+            }
+            part.rows.len() >= rows_max || scan.is_full(pairs, bytes)
         };
         let mut within = self.rows.range(bounds);
-        let last = if reverse { within.rfind(copy) } else { within.find(copy) };
+        let last = if scan.reverse { within.rfind(copy) } else { within.find(copy) };
         if !self.ranges.is_empty() {
             part.ranges = self.ranges_touching(bounds);
         }
@@ -159,6 +157,19 @@ impl Memtable {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_part_has_no_more_values_than_its_page() {
+        let mut table = Memtable::default();
+        (0..9).for_each(|key| if key % 3 == 0 { table.delete(&[key]) } else { table.put(&[key], b"value") });
+        let copied = |scan: Scan| {
+            let (part, edge) = table.part(&scan, (Bound::Unbounded, Bound::Unbounded), 100);
+            (part.rows.all().filter_map(|(_, value)| value).flatten().count(), edge.map(|key| key[0]))
+        };
+        assert_eq!(copied(Scan::prefix("", 3)), (15, Some(4)));
+        assert_eq!(copied(Scan::prefix("", 1).reversed()), (5, Some(8)));
+        assert_eq!(copied(Scan::prefix("", 7).without_values()), (0, None));
+    }
 
     fn ranges(table: &Memtable) -> String {
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
