@@ -77,6 +77,8 @@ moments! {
     RequestInLine,
     /// A reader waited for room for its large answer.
     ReaderInLine,
+    /// A shard left requests that it had taken for a later turn.
+    RequestsPutOff,
     /// A shard that was held got a demand for its tasks.
     TasksDemanded,
     /// A task was found in the rows whose sticky queue nobody polls.

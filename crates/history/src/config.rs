@@ -16,6 +16,8 @@ pub struct Config {
     pub allowance_bytes: u64,
     /// Of the node, and not shared out: large answers of reads that have not left it yet. Further readers wait.
     pub answers_bytes_max: usize,
+    /// Large answers, and large runs that were loaded, after which a shard lets the runtime look at its sockets.
+    pub toll_bytes: usize,
     /// Requests evaluated before what they wrote is proposed.
     pub batch_inputs_max: usize,
     /// Bytes of keys and values after which a batch is proposed.
@@ -100,6 +102,7 @@ impl Default for Config {
             inputs_max: 4096,
             allowance_bytes: consensus::ALLOWANCE_BYTES,
             answers_bytes_max: 256 << 20,
+            toll_bytes: 256 << 10,
             batch_inputs_max: 512,
             batch_bytes_max: 1 << 20,
             pipeline_depth: 4,
@@ -176,6 +179,7 @@ impl Config {
         let counts = [
             ("inputs_max", self.inputs_max),
             ("answers_bytes_max", self.answers_bytes_max),
+            ("toll_bytes", self.toll_bytes),
             ("batch_inputs_max", self.batch_inputs_max),
             ("batch_bytes_max", self.batch_bytes_max),
             ("pipeline_depth", self.pipeline_depth),

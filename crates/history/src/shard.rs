@@ -46,6 +46,7 @@ mod schedules;
 mod start;
 mod sweep;
 mod timers;
+mod toll;
 mod unapplied;
 mod update;
 mod update_with_start;

@@ -198,6 +198,10 @@ fn configure(options: &mut Options, seed: u64) {
     if seed % 7 == 6 {
         options.history.answers_bytes_max = 1;
     }
+    // The toll is due after each answer.
+    if seed % 7 == 3 {
+        options.history.toll_bytes = 1;
+    }
     // Each timer is a flood, and errands wait for each other.
     if seed % 4 == 1 {
         (options.history.timers_per_turn_max, options.history.errand_places) = (1, 1);

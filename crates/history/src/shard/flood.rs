@@ -3,8 +3,6 @@
 //! Such a shard queues at the node's turnstile for each further piece. Unlike the time slots of the sweep that leaves no core idle.
 //! See `docs/rfd/0028-floods.md`.
 
-use std::sync::Arc;
-
 use base::Timestamp;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
@@ -71,10 +69,7 @@ impl Leader {
             has_cells |= has_rows && !flood.is_of_timers;
         }
         match (flood.is_of_timers || flood.is_of_tasks, flood.is_queued()) {
-            (true, false) => {
-                let gates = Arc::clone(&self.context.gates);
-                flood.passing.push(Box::pin(async move { gates.pass_turnstile().await }));
-            }
+            (true, false) => flood.passing.push(self.context.gates.chores.pass()),
             (false, true) => flood.passing.clear(),
             (true, true) | (false, false) => {}
         }

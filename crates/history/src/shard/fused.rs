@@ -3,6 +3,7 @@
 //! matching and back.
 
 use api::internal::{PartitionKey, TaskKind};
+use bytes::Bytes;
 use cluster::{FusedTask, PartitionOwner, Poll, Reservation};
 use execution::workflow::{
     ActivityTaskRef, Command, Reply, ReturnActivityTask, StartActivityTask, StartWorkflowTask, Task, WorkflowTaskRef,
@@ -65,6 +66,7 @@ impl Leader {
         }
         for (run, task) in std::mem::take(&mut self.building.after.tasks) {
             let is_fused = match &task {
+                _ if self.toll.is_due() => false,
                 // What the store cannot say now, whoever polls for it will hear.
                 Task::Workflow(reference) => self.fuse_workflow_task(&run, reference, &task).unwrap_or(false),
                 Task::Activity(_) | Task::Errand(_) => false,
@@ -95,6 +97,7 @@ impl Leader {
         self.record(draft);
         // It has started, whatever the store says now: without an answer the poller asks for it again.
         let response = self.encode_workflow_task(run, *started).ok();
+        self.toll.add(response.as_ref().map_or(0, Bytes::len));
         let fused = FusedTask { task: dispatch::reference(run, task), request_id, response };
         self.building.after.deliveries.push(Delivery::new(run.clone(), partition, deliver, fused));
         Ok(true)

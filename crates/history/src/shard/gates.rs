@@ -5,9 +5,10 @@
 //! See `docs/rfd/0027-sweep.md` and `docs/rfd/0028-floods.md`.
 
 use std::pin::Pin;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::task::yield_now;
@@ -26,8 +27,30 @@ const PLACE_MAX: Duration = Duration::from_millis(50);
 pub(crate) struct Gates {
     /// When the last time slot is that was given out.
     last_slot: Mutex<Option<Instant>>,
-    turnstile: Semaphore,
+    /// For timers and the search.
+    pub(super) chores: Turnstile,
+    /// For shards whose toll is due. Not the same one: their requests wait meanwhile, and must not for a flood.
+    pub(super) toll: Turnstile,
     places: Semaphore,
+}
+
+/// Lets one shard through each time that a thread has done all else it had to do, in the order in which they came.
+/// It is free again before the piece begins, so that pieces run side by side on threads that are idle.
+pub(super) struct Turnstile(Arc<Semaphore>);
+
+impl Turnstile {
+    fn new() -> Self {
+        Self(Arc::new(Semaphore::new(1)))
+    }
+
+    /// Who keeps this without polling it holds up all others.
+    pub(super) fn pass(&self) -> BoxFuture<'static, ()> {
+        let gate = Arc::clone(&self.0);
+        Box::pin(async move {
+            let _inside = gate.acquire().await;
+            yield_now().await;
+        })
+    }
 }
 
 impl Gates {
@@ -35,7 +58,7 @@ impl Gates {
     pub(crate) fn new(config: &Config) -> Self {
         let threads = Handle::try_current().map_or(1, |runtime| runtime.metrics().num_workers());
         let places = Semaphore::new(config.errand_places.saturating_mul(threads).min(Semaphore::MAX_PERMITS));
-        Self { last_slot: Mutex::default(), turnstile: Semaphore::new(1), places }
+        Self { last_slot: Mutex::default(), chores: Turnstile::new(), toll: Turnstile::new(), places }
     }
 
     /// For the sweep: when a shard may go on whose last piece `began` then, and has just ended. Never at once: the runtime has sockets to look at.
@@ -43,15 +66,6 @@ impl Gates {
         let mut last = self.last_slot.lock().unwrap_or_else(PoisonError::into_inner);
         let from = last.map_or(now, |last| last.max(now));
         *last.insert(from + ((now - began) * SLOT_FACTOR).clamp(SLOT_MIN, SLOT_MAX))
-    }
-
-    /// For timers and the search: lets one shard through each time that a thread has done all else it had to do, in the order in which they came.
-    /// It is free again before the piece begins, so that pieces run side by side on threads that are idle.
-    ///
-    /// Who keeps this without polling it holds up all others.
-    pub(super) async fn pass_turnstile(&self) {
-        let _inside = self.turnstile.acquire().await;
-        yield_now().await;
     }
 
     /// For errands: begins one when it has a place, in the order in which they came.

@@ -5,6 +5,7 @@ use api::internal::{HistoryRequest, HistoryResponse, PartitionKey};
 use base::{ShardId, Term};
 use bytes::Bytes;
 use consensus::Claim;
+use prost::Message;
 use temporalio_protos::temporal::api::query::v1::WorkflowQueryResult;
 use temporalio_protos::temporal::api::update::v1::Outcome;
 use temporalio_protos::temporal::api::workflowservice::v1::StartWorkflowExecutionResponse;
@@ -111,8 +112,21 @@ impl Answer {
         Self::Response(HistoryResponse { body: body.into(), ..HistoryResponse::default() })
     }
 
-    pub(crate) fn message(message: &impl prost::Message) -> Self {
+    pub(crate) fn message(message: &impl Message) -> Self {
         Self::body(message.encode_to_vec())
+    }
+
+    /// What was copied to make it, about.
+    pub(crate) fn bytes(&self) -> usize {
+        match self {
+            Self::Response(response) => response.body.len(),
+            Self::QueryNow(query) => query.task.len(),
+            Self::Update(wait) => match &wait.now {
+                Progress::Completed(outcome) => outcome.encoded_len(),
+                Progress::Admitted | Progress::Accepted | Progress::Failed(_) | Progress::Lost => 0,
+            },
+            Self::WaitForEvents { .. } | Self::WaitForRoom(_) | Self::WaitForChain(_) | Self::QueryBuffered { .. } => 0,
+        }
     }
 
     pub(crate) fn task_gone() -> Self {

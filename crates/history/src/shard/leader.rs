@@ -8,6 +8,7 @@
 //! fails; everything it knew ends with it.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::convert::Infallible;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::{iter, mem};
@@ -45,6 +46,7 @@ use super::readers::Readers;
 use super::reclaim::Reclaim;
 use super::sweep::Sweep;
 use super::timers::{TimerError, Timers};
+use super::toll::Toll;
 use super::unapplied::Unapplied;
 use super::update::{UpdateNews, Updates};
 use super::waiting::{Aim, Search};
@@ -146,6 +148,8 @@ pub(super) struct Leader {
     pace: Pace,
     /// Nothing is evaluated until then, unless a timer is due.
     paused_until: Option<Instant>,
+    /// Nothing is evaluated while it is due.
+    pub(super) toll: Toll,
     pub(super) sweep: Sweep,
     commits: FuturesOrdered<Commit>,
     barriers: FuturesUnordered<Barrier>,
@@ -198,6 +202,7 @@ impl Leader {
             in_flight: VecDeque::new(),
             pace: Pace::new(Instant::now()),
             paused_until: None,
+            toll: Toll::new(config),
             sweep: Sweep::default(),
             commits: FuturesOrdered::new(),
             barriers: FuturesUnordered::new(),
@@ -225,7 +230,7 @@ impl Leader {
         shutdown: &CancellationToken,
     ) -> Ended {
         let mut pulled = Vec::with_capacity(self.context.config.batch_inputs_max);
-        let stop = self.turns(&mut inputs, &mut pulled, &mut tenure, shutdown).await;
+        let Err(stop) = self.turns(&mut inputs, &mut pulled, &mut tenure, shutdown).await;
         // Nobody looks at them any more, and what follows may take long: they would keep their places from other shards.
         self.errands.tries.clear();
         let next_seq = match stop {
@@ -326,7 +331,7 @@ impl Leader {
         pulled: &mut Vec<Input>,
         tenure: &mut Tenure,
         shutdown: &CancellationToken,
-    ) -> Stop {
+    ) -> Result<Infallible, Stop> {
         let role = self.context.group.role();
         let mut news = news::of(&self.context, tenure, shutdown);
         let mut alarm = pin!(sleep_until(Instant::now()));
@@ -334,21 +339,28 @@ impl Leader {
         // so that it would go on for hundreds of pieces. In a set the yield has its own waker: no commit cuts it short.
         let mut breather = FuturesUnordered::new();
         let mut flood = Flood::default();
+        // At the turnstile. A set for the same reason.
+        let mut paying = FuturesUnordered::new();
         loop {
             // Only here: a turn that has had no room for chores must be followed by one that has.
             self.note_applied();
             self.end_pause(&flood);
             // Or a flood of due timers takes each place in the pipeline as it comes free, and no request gets one.
             let gives_way = pulled.is_empty() && !inputs.is_empty();
-            match self.turn(pulled, &mut flood, self.has_room() && !gives_way && breather.is_empty()) {
-                Ok(true) => breather.push(yield_now()),
-                Ok(false) => {}
-                Err(stop) => return stop,
+            if self.turn(pulled, &mut flood, self.has_room() && !gives_way && breather.is_empty())? {
+                breather.push(yield_now());
             }
             if !matches!(*role.borrow(), Role::Leader { term, ready: true } if term == self.term) {
-                return Stop::Role;
+                return Err(Stop::Role);
+            }
+            if self.toll.is_due() && paying.is_empty() {
+                paying.push(self.context.gates.toll.pass());
             }
             let may_pull = self.has_room();
+            // Those that were put off come before any new one.
+            if may_pull && !pulled.is_empty() {
+                continue;
+            }
             let may_search = may_pull && breather.is_empty() && !flood.holds_tasks();
             let pull_max = self.context.config.batch_inputs_max;
             let awaited = self.waits_for_store().or(self.search.awaited().filter(|_| may_search));
@@ -356,46 +368,31 @@ impl Leader {
             tokio::select! {
                 biased;
                 Some(news) = news.next() => match news {
-                    News::Shutdown => return Stop::Shutdown,
-                    News::Notice => return Stop::Notice,
-                    News::Stopped => return Stop::Role,
+                    News::Shutdown => return Err(Stop::Shutdown),
+                    News::Notice => return Err(Stop::Notice),
+                    News::Stopped => return Err(Stop::Role),
                     News::Role => {}
                     News::Members => self.dispatch.owners_changed(),
                     News::Namespaces => self.reclaim.wake(),
                 },
-                Some(commit) = self.commits.next(), if !self.commits.is_empty() => {
-                    if let Err(stop) = self.on_commit(commit) {
-                        return stop;
-                    }
-                }
+                Some(commit) = self.commits.next(), if !self.commits.is_empty() => self.on_commit(commit)?,
                 Some((result, answers)) = self.barriers.next(), if !self.barriers.is_empty() => {
                     proved(&result, answers);
                 }
                 Some(offered) = self.dispatch.offers.next(), if !self.dispatch.offers.is_empty() => {
                     self.dispatch.on_offered(offered);
                 }
-                Some(tried) = self.errands.tries.next(), if !self.errands.tries.is_empty() => {
-                    if let Err(stop) = self.on_errand_tried(tried) {
-                        return stop;
-                    }
-                }
+                Some(tried) = self.errands.tries.next(), if !self.errands.tries.is_empty() => self.on_errand_tried(tried)?,
                 Some(removal) = self.reclaim.removals.next(), if !self.reclaim.removals.is_empty() => {
                     self.on_removal(removal);
                 }
                 Some(uploaded) = self.archival.uploads.join_next(), if !self.archival.uploads.is_empty() => {
-                    if let Err(stop) = self.on_uploaded(uploaded) {
-                        return stop;
-                    }
+                    self.on_uploaded(uploaded)?;
                 }
                 Some(()) = breather.next(), if !breather.is_empty() => {}
                 Some(()) = flood.passed(), if flood.is_queued() => {}
-                _ = inputs.recv_many(pulled, pull_max), if may_pull => {
-                    // Whoever else is ready to run may want to ask, too: what is written together costs less.
-                    yield_now().await;
-                    let room = pull_max - pulled.len();
-                    let _ = inputs.recv_many(pulled, room).now_or_never();
-                    pulled.reverse();
-                }
+                Some(()) = paying.next(), if !paying.is_empty() => self.toll.note_paid(),
+                _ = inputs.recv_many(pulled, pull_max), if may_pull => pull_rest(inputs, pulled, pull_max).await,
                 // After the requests: the search gives way to them, and this stays ready until it has begun.
                 () = self.context.group.applied(awaited.unwrap_or(0)), if awaited.is_some() => {}
                 () = rest_until(wake, alarm.as_mut()), if breather.is_empty() => {}
@@ -407,9 +404,11 @@ impl Leader {
         !self.is_ahead() && self.paused_until.is_none()
     }
 
-    /// Of the log or of the store, by as much as it may be.
+    /// Of the log, of the store or of the runtime, by as much as it may be.
     fn is_ahead(&self) -> bool {
-        self.in_flight.len() >= self.context.config.pipeline_depth || self.waits_for_store().is_some()
+        self.in_flight.len() >= self.context.config.pipeline_depth
+            || self.waits_for_store().is_some()
+            || self.toll.is_due()
     }
 
     /// Until which index of the log is applied.
@@ -434,12 +433,16 @@ impl Leader {
             Fault::Caller(_) => Ok(()),
         })?;
         let mut has_more = false;
-        flood.requests += pulled.len();
-        while let Some(input) = pulled.pop() {
+        let has_room = self.has_room();
+        while let Some(input) = pulled.pop_if(|_| has_room && !self.toll.is_due()) {
+            flood.requests += 1;
             self.evaluate(input)?;
             if self.building.bytes >= self.context.config.batch_bytes_max {
                 self.propose();
             }
+        }
+        if !pulled.is_empty() {
+            Reached::RequestsPutOff.note();
         }
         if with_chores {
             let now = self.read_clock();
@@ -470,7 +473,10 @@ impl Leader {
         self.begin();
         let step = ask.trace(self.context.shard, self.term);
         match self.answer(ask) {
-            Ok(answer) => self.settle(reply, Ok(answer), step),
+            Ok(answer) => {
+                self.toll.add(answer.bytes());
+                self.settle(reply, Ok(answer), step);
+            }
             Err(Fault::Caller(error)) => self.settle(reply, Err(error), step),
             Err(Fault::Stop(stop)) => {
                 let _ = reply.send(Err(Error::Unavailable("shard is restarting".into())));
@@ -644,7 +650,7 @@ impl Leader {
 
     fn next_wake(&self, flood: &Flood) -> Instant {
         if self.is_ahead() {
-            // Nothing is evaluated before the log or the store gets on, which wakes the loop.
+            // Nothing is evaluated before one of those gets on, which wakes the loop.
             return Instant::now() + SLEEP_MAX;
         }
         let now = self.context.clock.now();
@@ -682,6 +688,14 @@ impl Leader {
             let _ = input.reply.send(Err(not_leader.clone()));
         }
     }
+}
+
+/// Whoever else is ready to run may want to ask, too: what is written together costs less. Then the first is put last.
+async fn pull_rest(inputs: &mut mpsc::Receiver<Input>, pulled: &mut Vec<Input>, max: usize) {
+    yield_now().await;
+    let room = max - pulled.len();
+    let _ = inputs.recv_many(pulled, room).now_or_never();
+    pulled.reverse();
 }
 
 /// The node led after these answers were made, or it may not say.

@@ -62,6 +62,7 @@ impl Leader {
         if rows.is_empty() {
             return Ok(None);
         }
+        self.toll.add(rows.iter().map(|(_, value)| value.len()).sum());
         let mut decoded = Vec::with_capacity(rows.len());
         let prefix = state::prefix(run).len();
         for (key, value) in rows {

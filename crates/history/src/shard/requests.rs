@@ -114,7 +114,11 @@ impl Leader {
         }
     }
 
-    fn in_room(&self, read: Answer, attempt: Attempt) -> Answer {
-        if attempt == Attempt::WithRoom { read } else { self.context.answers.admit(read) }
+    fn in_room(&mut self, read: Answer, attempt: Attempt) -> Answer {
+        let bytes = read.bytes();
+        let answer = if attempt == Attempt::WithRoom { read } else { self.context.answers.admit(read) };
+        // One that is dropped was made all the same.
+        self.toll.add(bytes - answer.bytes());
+        answer
     }
 }

@@ -32,5 +32,6 @@ mod retention;
 mod schedules;
 mod starts;
 mod tokens;
+mod toll;
 mod updates;
 mod workflows;

@@ -1,0 +1,111 @@
+//! Small requests that make shards move large rows, very many at once. A task that yields goes on when the runtime has
+//! looked at its sockets.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use temporalio_protos::temporal::api::common::v1::{Memo, Payload, Payloads};
+use temporalio_protos::temporal::api::history::v1::history_event::Attributes;
+use temporalio_protos::temporal::api::workflowservice::v1::StartWorkflowExecutionRequest;
+use tokio::time::Instant;
+
+use crate::client::Client;
+use crate::world::World;
+
+const RUNS: usize = 40;
+
+type Enlarge = fn(&mut StartWorkflowExecutionRequest);
+
+fn large() -> Payload {
+    Payload { data: vec![7; 300_000], ..Payload::default() }
+}
+
+fn with_input(start: &mut StartWorkflowExecutionRequest) {
+    start.input = Some(Payloads { payloads: vec![large()] });
+}
+
+fn with_memo(start: &mut StartWorkflowExecutionRequest) {
+    start.memo = Some(Memo { fields: [("key".to_owned(), large())].into() });
+}
+
+async fn start(client: &Client, id: &str, enlarge: Enlarge) {
+    let mut start = client.start_request(id);
+    enlarge(&mut start);
+    client.start_with(start).await.unwrap();
+}
+
+/// Closed runs are asked for at once, and none is in the cache. The most that are read between two looks at the sockets.
+fn most_at_once(enlarge: Enlarge, answers_bytes_max: usize, ask: impl AsyncFn(&Client, &str)) -> usize {
+    let mut world = World::new();
+    (world.config.verify_rows, world.config.answers_bytes_max) = (false, answers_bytes_max);
+    let ids: Vec<_> = (0..RUNS).map(|number| format!("w{number}")).collect();
+    world.live(async |life| {
+        for id in &ids {
+            start(&life.client, id, enlarge).await;
+            life.client.terminate(id).await.unwrap();
+        }
+    });
+    let mut most = 0;
+    world.live(async |life| {
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        let (read, began) = (|| world.counts.state_reads.load(Ordering::Relaxed), Instant::now());
+        let all = read() + RUNS;
+        let watch = async {
+            while let before = read()
+                && before < all
+            {
+                tokio::task::yield_now().await;
+                most = most.max(read() - before);
+            }
+        };
+        tokio::join!(join_all(ids.iter().map(|id| ask(&life.client, id))), watch);
+        assert_eq!(began.elapsed(), Duration::ZERO, "an idle node does not wait");
+    });
+    most
+}
+
+async fn read_history(client: &Client, id: &str) {
+    assert_eq!(client.history(id).await.len(), 3);
+}
+
+/// The first of each shard does not wait.
+const SHARDS: usize = 2;
+
+#[test]
+fn sockets_are_looked_at_after_each_large_answer_also_if_it_has_no_room() {
+    assert_eq!(most_at_once(with_input, usize::MAX, read_history), SHARDS);
+    assert_eq!(most_at_once(with_input, 1, read_history), SHARDS);
+}
+
+#[test]
+fn and_after_each_large_run_that_is_loaded() {
+    let refused = async |client: &Client, id: &str| assert!(client.signal(id, "s").await.is_err());
+    assert_eq!(most_at_once(with_memo, usize::MAX, refused), SHARDS);
+}
+
+#[test]
+fn small_ones_are_read_in_one_go() {
+    assert_eq!(most_at_once(|_| {}, usize::MAX, read_history), RUNS);
+}
+
+#[test]
+fn requests_that_are_put_off_keep_their_order() {
+    World::new().live(async |life| {
+        let client = &life.client;
+        start(client, "w", with_input).await;
+        let names: Vec<_> = (0..20).map(|number| number.to_string()).collect();
+        let both = async |name: &String| tokio::join!(client.history("w"), client.signal("w", name)).1.unwrap();
+        let later = async {
+            tokio::task::yield_now().await;
+            tokio::task::yield_now().await;
+            join_all(names[10..].iter().map(both)).await
+        };
+        tokio::join!(join_all(names[..10].iter().map(both)), later);
+        let signalled = client.events_of_run("w", "").await.into_iter().filter_map(|event| match event.attributes? {
+            Attributes::WorkflowExecutionSignaledEventAttributes(signal) => Some(signal.signal_name),
+            _ => None,
+        });
+        assert_eq!(signalled.collect::<Vec<_>>(), names);
+    });
+}
