@@ -14,6 +14,11 @@ pub(super) struct Toll {
     bytes_max: usize,
 }
 
+#[derive(Clone, Copy)]
+pub(super) struct Piece {
+    full_at: usize,
+}
+
 impl Toll {
     pub(super) fn new(config: &Config) -> Self {
         Self { bytes: 0, bytes_max: config.toll_bytes }
@@ -27,6 +32,15 @@ impl Toll {
 
     pub(super) fn is_due(&self) -> bool {
         self.bytes >= self.bytes_max
+    }
+
+    /// For a piece of a chore, which has as much of its own: requests come first, and would leave it nothing.
+    pub(super) fn begin_piece(&self) -> Piece {
+        Piece { full_at: self.bytes.saturating_add(self.bytes_max) }
+    }
+
+    pub(super) fn has_filled(&self, piece: Piece) -> bool {
+        self.bytes >= piece.full_at
     }
 
     pub(super) fn note_paid(&mut self) {
@@ -45,6 +59,6 @@ mod tests {
         toll.add(LARGE_BYTES_MIN);
         assert!(!toll.is_due());
         toll.add(LARGE_BYTES_MIN);
-        assert!(toll.is_due());
+        assert!(toll.is_due() && !toll.has_filled(toll.begin_piece()));
     }
 }

@@ -76,12 +76,12 @@ impl Leader {
         }
         let Some(rows) = self.search.slice(&*self.context.kv)? else { return Ok(Remains::Nothing) };
         let remains = if rows.len() == ROWS_PER_SLICE { Remains::Flood } else { Remains::Cells };
-        let mut loaded = 0;
+        let (mut loaded, piece) = (0, self.toll.begin_piece());
         for (key, value) in rows {
             if !self.dispatch.is_refilling() && self.search.end_refill_at(&key) {
                 return Ok(Remains::Nothing);
             }
-            if loaded == LOADS_PER_SLICE || self.dispatch.is_busy(tasks_max) {
+            if loaded == LOADS_PER_SLICE || self.toll.has_filled(piece) || self.dispatch.is_busy(tasks_max) {
                 // Some runs are large, and other tasks of the node have to get their turn; or offers have to be made first.
                 self.search.return_to(key);
                 return Ok(Remains::Flood);

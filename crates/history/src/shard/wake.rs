@@ -89,9 +89,11 @@ impl Leader {
 
     /// Handles up to so many due wake-ups. Says whether there may be more.
     pub(super) fn fire_due(&mut self, lane: Lane, count_max: usize) -> Result<bool, Stop> {
+        let piece = self.toll.begin_piece();
         for _ in 0..count_max {
             let is_full = self.building.bytes >= self.context.config.batch_bytes_max
-                || self.building.deletions >= self.context.config.deletions_per_batch_max;
+                || self.building.deletions >= self.context.config.deletions_per_batch_max
+                || self.toll.has_filled(piece);
             if is_full {
                 return Ok(true);
             }

@@ -8,9 +8,8 @@ use futures_util::future::join_all;
 use temporalio_protos::temporal::api::common::v1::{Memo, Payload, Payloads};
 use temporalio_protos::temporal::api::history::v1::history_event::Attributes;
 use temporalio_protos::temporal::api::workflowservice::v1::StartWorkflowExecutionRequest;
-use tokio::time::Instant;
 
-use crate::client::Client;
+use crate::client::{Client, QUEUE, start_timer};
 use crate::world::World;
 
 const RUNS: usize = 40;
@@ -35,32 +34,39 @@ async fn start(client: &Client, id: &str, enlarge: Enlarge) {
     client.start_with(start).await.unwrap();
 }
 
-/// Closed runs are asked for at once, and none is in the cache. The most that are read between two looks at the sockets.
+fn ids() -> Vec<String> {
+    (0..RUNS).map(|number| format!("w{number}")).collect()
+}
+
+/// Waits until all runs are read. The most that were between two looks at the sockets.
+async fn most_reads(world: &World) -> usize {
+    let read = || world.counts.state_reads.load(Ordering::Relaxed);
+    let (all, mut most) = (read() + RUNS, 0);
+    for _ in 0..100_000 {
+        let before = read();
+        if before >= all {
+            return most;
+        }
+        tokio::task::yield_now().await;
+        most = most.max(read() - before);
+    }
+    panic!("{} runs are not read, and the node is idle", all - read());
+}
+
+/// Closed runs are asked for at once, and none is in the cache.
 fn most_at_once(enlarge: Enlarge, answers_bytes_max: usize, ask: impl AsyncFn(&Client, &str)) -> usize {
     let mut world = World::new();
     (world.config.verify_rows, world.config.answers_bytes_max) = (false, answers_bytes_max);
-    let ids: Vec<_> = (0..RUNS).map(|number| format!("w{number}")).collect();
+    let (ids, mut most) = (ids(), 0);
     world.live(async |life| {
         for id in &ids {
             start(&life.client, id, enlarge).await;
             life.client.terminate(id).await.unwrap();
         }
     });
-    let mut most = 0;
     world.live(async |life| {
         tokio::time::sleep(Duration::from_secs(5)).await;
-        let (read, began) = (|| world.counts.state_reads.load(Ordering::Relaxed), Instant::now());
-        let all = read() + RUNS;
-        let watch = async {
-            while let before = read()
-                && before < all
-            {
-                tokio::task::yield_now().await;
-                most = most.max(read() - before);
-            }
-        };
-        tokio::join!(join_all(ids.iter().map(|id| ask(&life.client, id))), watch);
-        assert_eq!(began.elapsed(), Duration::ZERO, "an idle node does not wait");
+        most = tokio::join!(most_reads(&world), join_all(ids.iter().map(|id| ask(&life.client, id)))).0;
     });
     most
 }
@@ -82,6 +88,26 @@ fn sockets_are_looked_at_after_each_large_answer_also_if_it_has_no_room() {
 fn and_after_each_large_run_that_is_loaded() {
     let refused = async |client: &Client, id: &str| assert!(client.signal(id, "s").await.is_err());
     assert_eq!(most_at_once(with_memo, usize::MAX, refused), SHARDS);
+}
+
+#[test]
+fn also_if_it_is_for_a_timer() {
+    const SLEEP: Duration = Duration::from_secs(30);
+    let mut world = World::new();
+    world.config.verify_rows = false;
+    world.live(async |life| {
+        for id in ids() {
+            start(&life.client, &id, with_memo).await;
+            life.client.complete(&life.client.poll_workflow(QUEUE).await, vec![start_timer("t", SLEEP)]).await.unwrap();
+        }
+    });
+    world.live(async |life| {
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        world.ahead_millis.store(1000 * SLEEP.as_secs(), Ordering::Relaxed);
+        // Each shard looks at the clock with its first request.
+        let requests = join_all((0..6).map(async |number| life.client.start(&format!("new-{number}")).await));
+        assert_eq!(tokio::join!(most_reads(&world), requests).0, SHARDS);
+    });
 }
 
 #[test]

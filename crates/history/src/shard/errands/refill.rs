@@ -56,9 +56,9 @@ impl Leader {
         // Less than it fills up to, or a slice would be read for each errand that is done.
         let has_room = self.errands.has_room(&mut refill, half * 3 / 4, patience);
         if has_room {
-            let mut loaded = 0;
+            let (mut loaded, piece) = (0, self.toll.begin_piece());
             for (key, value) in refill.scan.slice(&*self.context.kv, pending::range)? {
-                if loaded == LOADS_PER_SLICE || self.errands.entries.len() > half {
+                if loaded == LOADS_PER_SLICE || self.toll.has_filled(piece) || self.errands.entries.len() > half {
                     refill.scan.return_to(key);
                     break;
                 }
