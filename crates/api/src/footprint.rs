@@ -3,8 +3,8 @@
 
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 
-/// As deep as `prost` decodes.
-const DEPTH_MAX: usize = 100;
+/// Of messages within each other: as deep as `prost` decodes.
+pub const DEPTH_MAX: usize = 100;
 /// A list or a map has room for so many as soon as it has one.
 const FIRST_ROOM: usize = 4;
 

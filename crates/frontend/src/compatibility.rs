@@ -251,7 +251,8 @@ pub fn document() -> String {
          to act elsewhere. Where answers differ on purpose, `intended.txt` says why. *Partial* is what passes over a field.\n\n\
          `grpc.health.v1.Health` and server reflection (`v1`, `v1alpha`) are served too.\n\n\
          Unlike on the official server, any call of 32 KiB or more gets `RESOURCE_EXHAUSTED` while such calls have used up\n\
-         `limits.in-flight-size`. SDKs repeat it. Of two calls that are under way at once, a small one may pass a large one. Pages\n\
+         `limits.in-flight-size`; so does a shorter one that takes 1 MiB more when it is decoded. SDKs repeat it.\n\
+         Of two calls that are under way at once, a small one may pass a large one. Pages\n\
          end by their bytes, too, and then have fewer entries than were asked for: of histories at 2 MiB, of lists at 8 MiB.\n\n\
          These bounds are ours, too ([why](rfd/0037-what-one-request-can-do.md)). Beyond them the answer is `INVALID_ARGUMENT`, but for the last:\n\n\
          | what | at most |\n|---|---|\n\

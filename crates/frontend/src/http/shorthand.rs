@@ -7,6 +7,7 @@
 //!
 //! Both directions walk the text along the descriptor of its message.
 
+use api::DEPTH_MAX;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use prost_reflect::{EnumDescriptor, FieldDescriptor, Kind, MessageDescriptor};
@@ -17,8 +18,6 @@ use super::json::{array, compact, is_null, object, push_string, string};
 const PAYLOAD: &str = "temporal.api.common.v1.Payload";
 const PAYLOADS: &str = "temporal.api.common.v1.Payloads";
 const MESSAGE_TYPE: &str = "_protoMessageType";
-/// As deep as protobuf lets messages nest.
-const DEPTH_MAX: usize = 100;
 /// Of a request. A payload may be two bytes of it, and takes more than a thousand on its way.
 const VALUES_MAX: usize = 50_000;
 

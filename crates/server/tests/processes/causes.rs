@@ -11,7 +11,7 @@ use temporalio_protos::temporal::api::enums::v1::{
 use temporalio_protos::temporal::api::failure::v1::failure::FailureInfo;
 use temporalio_protos::temporal::api::failure::v1::{ApplicationFailureInfo, Failure};
 use temporalio_protos::temporal::api::protocol::v1 as protocol;
-use temporalio_protos::temporal::api::query::v1::WorkflowQuery;
+use temporalio_protos::temporal::api::query::v1::{WorkflowQuery, WorkflowQueryResult};
 use temporalio_protos::temporal::api::taskqueue::v1::TaskQueue;
 use temporalio_protos::temporal::api::update::v1 as update;
 use temporalio_protos::temporal::api::workflowservice::v1::*;
@@ -51,8 +51,8 @@ impl Workflow<'_> {
         Some(WorkflowExecution { workflow_id: self.1.into(), ..Default::default() })
     }
 
-    async fn start(self, continued_failure: Option<Failure>) -> Vec<u8> {
-        let request = StartWorkflowExecutionRequest {
+    fn start_request(self, continued_failure: Option<Failure>) -> StartWorkflowExecutionRequest {
+        StartWorkflowExecutionRequest {
             namespace: "default".into(),
             workflow_id: self.1.into(),
             workflow_type: Some(WorkflowType { name: "t".into() }),
@@ -60,9 +60,52 @@ impl Workflow<'_> {
             workflow_task_timeout: Some(Duration { seconds: 120, nanos: 0 }),
             continued_failure,
             ..Default::default()
-        };
-        self.0.call::<()>("StartWorkflowExecution", &request).await;
+        }
+    }
+
+    async fn start(self, continued_failure: Option<Failure>) -> Vec<u8> {
+        self.0.call::<()>("StartWorkflowExecution", &self.start_request(continued_failure)).await;
         self.poll().await.task_token
+    }
+
+    /// With the id `a`, and one attempt.
+    fn schedule_activity(self) -> Vec<Command> {
+        let activity = ScheduleActivityTaskCommandAttributes {
+            activity_id: "a".into(),
+            activity_type: Some(ActivityType { name: "a".into() }),
+            task_queue: self.queue(),
+            start_to_close_timeout: Some(Duration { seconds: 600, nanos: 0 }),
+            retry_policy: Some(RetryPolicy { maximum_attempts: 1, ..Default::default() }),
+            ..Default::default()
+        };
+        vec![command(CommandType::ScheduleActivityTask, Attributes::ScheduleActivityTaskCommandAttributes(activity))]
+    }
+
+    async fn poll_activity(self) -> Vec<u8> {
+        let request = PollActivityTaskQueueRequest {
+            namespace: "default".into(),
+            task_queue: self.queue(),
+            ..Default::default()
+        };
+        self.0.call::<PollActivityTaskQueueResponse>("PollActivityTaskQueue", &request).await.task_token
+    }
+
+    /// With the id `u`, until it is completed.
+    fn update_request(self) -> UpdateWorkflowExecutionRequest {
+        let meta = Some(update::Meta { update_id: "u".into(), ..Default::default() });
+        let input = Some(update::Input { name: "n".into(), ..Default::default() });
+        UpdateWorkflowExecutionRequest {
+            namespace: "default".into(),
+            workflow_execution: self.execution(),
+            wait_policy: Some(update::WaitPolicy { lifecycle_stage: Stage::Completed.into() }),
+            request: Some(update::Request { meta, input, ..Default::default() }),
+            ..Default::default()
+        }
+    }
+
+    fn query_request(self) -> QueryWorkflowRequest {
+        let query = Some(WorkflowQuery { query_type: "q".into(), ..Default::default() });
+        QueryWorkflowRequest { namespace: "default".into(), execution: self.execution(), query, ..Default::default() }
     }
 
     async fn poll(self) -> PollWorkflowTaskQueueResponse {
@@ -98,17 +141,7 @@ async fn a_workflow_is_there_after_a_restart_with_the_failure_of_an_activity() {
     let arguments = ["--headless", "--db-filename", path(dir.path())];
     let server = start(&arguments);
     let workflow = Workflow(&server, "w");
-    let activity = ScheduleActivityTaskCommandAttributes {
-        activity_id: "a".into(),
-        activity_type: Some(ActivityType { name: "a".into() }),
-        task_queue: workflow.queue(),
-        start_to_close_timeout: Some(Duration { seconds: 600, nanos: 0 }),
-        retry_policy: Some(RetryPolicy { maximum_attempts: 1, ..Default::default() }),
-        ..Default::default()
-    };
-    let commands =
-        vec![command(CommandType::ScheduleActivityTask, Attributes::ScheduleActivityTaskCommandAttributes(activity))];
-    let task_token = workflow.start(None).await;
+    let (task_token, commands) = (workflow.start(None).await, workflow.schedule_activity());
     let request = RespondWorkflowTaskCompletedRequest {
         task_token,
         commands,
@@ -117,12 +150,7 @@ async fn a_workflow_is_there_after_a_restart_with_the_failure_of_an_activity() {
     };
     server.call::<()>("RespondWorkflowTaskCompleted", &request).await;
     workflow.poll().await;
-    let poll = PollActivityTaskQueueRequest {
-        namespace: "default".into(),
-        task_queue: workflow.queue(),
-        ..Default::default()
-    };
-    let PollActivityTaskQueueResponse { task_token, .. } = server.call("PollActivityTaskQueue", &poll).await;
+    let task_token = workflow.poll_activity().await;
     let failed = RespondActivityTaskFailedRequest { task_token, failure: chain(100), ..Default::default() };
     server.call::<()>("RespondActivityTaskFailed", &failed).await;
     drop(server);
@@ -187,14 +215,7 @@ async fn answers_to_updates_keep_the_outermost_causes() {
     ] {
         let workflow = Workflow(&server, name);
         workflow.complete(workflow.start(None).await, Vec::new(), Vec::new()).await;
-        let input = Some(update::Input { name: "n".into(), ..Default::default() });
-        let request = UpdateWorkflowExecutionRequest {
-            namespace: "default".into(),
-            workflow_execution: workflow.execution(),
-            wait_policy: Some(update::WaitPolicy { lifecycle_stage: Stage::Completed.into() }),
-            request: Some(update::Request { meta: meta.clone(), input, ..Default::default() }),
-            ..Default::default()
-        };
+        let request = workflow.update_request();
         let answer = server.call::<UpdateWorkflowExecutionResponse>("UpdateWorkflowExecution", &request);
         let worker = async { workflow.complete(workflow.poll().await.task_token, Vec::new(), messages).await };
         assert_eq!(links_in(&tokio::join!(answer, worker).0.encode_to_vec()), KEPT, "{name}");
@@ -206,13 +227,7 @@ async fn the_answer_to_a_query_keeps_the_outermost_causes() {
     let server = start(&["--headless"]);
     let workflow = Workflow(&server, "w");
     workflow.complete(workflow.start(None).await, Vec::new(), Vec::new()).await;
-    let query = Some(WorkflowQuery { query_type: "q".into(), ..Default::default() });
-    let request = QueryWorkflowRequest {
-        namespace: "default".into(),
-        execution: workflow.execution(),
-        query,
-        ..Default::default()
-    };
+    let request = workflow.query_request();
     let worker = async {
         let (task_token, completed_type) = (workflow.poll().await.task_token, QueryResultType::Failed.into());
         let answer =
@@ -221,4 +236,72 @@ async fn the_answer_to_a_query_keeps_the_outermost_causes() {
     };
     let (answer, ()) = tokio::join!(server.try_call::<()>("QueryWorkflow", &request), worker);
     assert_eq!(links_in(answer.expect_err("it has failed").details()), KEPT);
+}
+
+#[tokio::test]
+async fn so_does_one_that_rides_on_a_workflow_task() {
+    let server = start(&["--headless"]);
+    let workflow = Workflow(&server, "w");
+    let (mut task_token, request) = (workflow.start(None).await, workflow.query_request());
+    let result_type = QueryResultType::Failed.into();
+    let result =
+        WorkflowQueryResult { result_type, error_message: "no".into(), failure: chain(98), ..Default::default() };
+    // Each task brings the next, so that the query never finds the workflow idle.
+    let worker = async {
+        let mut query_results = Default::default();
+        loop {
+            let request = RespondWorkflowTaskCompletedRequest {
+                task_token,
+                query_results,
+                force_create_new_workflow_task: true,
+                return_new_workflow_task: true,
+                ..Default::default()
+            };
+            let done: RespondWorkflowTaskCompletedResponse =
+                server.call("RespondWorkflowTaskCompleted", &request).await;
+            let task = done.workflow_task.expect("it was asked for");
+            task_token = task.task_token;
+            query_results = task.queries.into_keys().map(|id| (id, result.clone())).collect();
+        }
+    };
+    let answer = tokio::select! {
+        answer = server.try_call::<()>("QueryWorkflow", &request) => answer,
+        never = worker => never,
+    };
+    assert_eq!(links_in(answer.expect_err("it has failed").details()), KEPT);
+}
+
+#[tokio::test]
+async fn so_does_an_activity_that_is_failed_by_its_id() {
+    let server = start(&["--headless"]);
+    let workflow = Workflow(&server, "w");
+    workflow.complete(workflow.start(None).await, workflow.schedule_activity(), Vec::new()).await;
+    workflow.poll_activity().await;
+    let failed = RespondActivityTaskFailedByIdRequest {
+        namespace: "default".into(),
+        workflow_id: "w".into(),
+        activity_id: "a".into(),
+        failure: chain(100),
+        ..Default::default()
+    };
+    server.call::<()>("RespondActivityTaskFailedById", &failed).await;
+    assert_eq!(workflow.links().await, KEPT);
+}
+
+#[tokio::test]
+async fn so_does_a_start_with_an_update() {
+    use execute_multi_operation_request::{Operation, operation};
+
+    let server = start(&["--headless"]);
+    let workflow = Workflow(&server, "w");
+    let both = [
+        operation::Operation::StartWorkflow(workflow.start_request(chain(98))),
+        operation::Operation::UpdateWorkflow(workflow.update_request()),
+    ];
+    let operations = both.map(|operation| Operation { operation: Some(operation) }).into();
+    let request = ExecuteMultiOperationRequest { namespace: "default".into(), operations, ..Default::default() };
+    tokio::select! {
+        answer = server.try_call::<()>("ExecuteMultiOperation", &request) => panic!("no worker has answered: {answer:?}"),
+        task = workflow.poll() => assert_eq!(links_in(&task.encode_to_vec()), KEPT),
+    }
 }
