@@ -51,6 +51,8 @@ pub(crate) enum Part {
     Searches,
     /// Inputs of a megabyte, as fast as they are taken.
     Payloads,
+    /// What large inputs cost merges, a new leader, and calls beside the workers that take them.
+    Neighbours,
     /// Three nodes whose disks are slow, or of which one hangs.
     Disks,
     /// Three nodes that are far apart, on thin lines, or short of CPU.
@@ -107,6 +109,7 @@ pub(crate) fn bench(parts: &[Part], pairs: u32, binary: Option<PathBuf>) -> Resu
             Part::Chains => ("chains.py", None),
             Part::Searches => ("searches.py", None),
             Part::Payloads => ("payloads.py", None),
+            Part::Neighbours => ("neighbours.py", None),
             Part::Disks => {
                 shell::need("cc", "--version", &["gcc", "libc6-dev"])?;
                 ("disks.py", None)
