@@ -16,7 +16,7 @@ pub struct Config {
     pub allowance_bytes: u64,
     /// Of the node, and not shared out: large answers of reads that have not left it yet. Further readers wait.
     pub answers_bytes_max: usize,
-    /// Large answers, and large runs that were loaded, after which a shard lets the runtime look at its sockets.
+    /// Of the node: large answers, and large runs that were loaded, after which shards let the runtime look at its sockets.
     pub toll_bytes: usize,
     /// Requests evaluated before what they wrote is proposed.
     pub batch_inputs_max: usize,
@@ -102,7 +102,7 @@ impl Default for Config {
             inputs_max: 4096,
             allowance_bytes: consensus::ALLOWANCE_BYTES,
             answers_bytes_max: 256 << 20,
-            toll_bytes: 256 << 10,
+            toll_bytes: 32 << 20,
             batch_inputs_max: 512,
             batch_bytes_max: 1 << 20,
             pipeline_depth: 4,
@@ -152,6 +152,7 @@ pub enum ConfigError {
 /// What a shard gets in any case, however many there are.
 const RUNS_MIN: usize = 64;
 const CACHE_BYTES_MIN: usize = 512 << 10;
+const TOLL_BYTES_MIN: usize = 256 << 10;
 const TIMERS_MIN: usize = 1000;
 const TASKS_MIN: usize = 256;
 const REPORTS_MIN: usize = 16;
@@ -167,6 +168,7 @@ impl Config {
             cache_cold_runs_max: share(self.cache_cold_runs_max, RUNS_MIN),
             cache_bytes_max: share(self.cache_bytes_max, CACHE_BYTES_MIN),
             unapplied_bytes_max: share(self.unapplied_bytes_max, CACHE_BYTES_MIN),
+            toll_bytes: share(self.toll_bytes, TOLL_BYTES_MIN),
             timers_max: share(self.timers_max, TIMERS_MIN),
             dispatch_tasks_max: share(self.dispatch_tasks_max, TASKS_MIN),
             reports_max: share(self.reports_max, REPORTS_MIN),

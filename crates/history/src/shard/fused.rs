@@ -64,9 +64,10 @@ impl Leader {
         if !self.context.config.fused_dispatch {
             return;
         }
+        let piece = self.toll.begin_piece();
         for (run, task) in std::mem::take(&mut self.building.after.tasks) {
             let is_fused = match &task {
-                _ if self.toll.is_due() => false,
+                _ if self.toll.has_filled(piece) => false,
                 // What the store cannot say now, whoever polls for it will hear.
                 Task::Workflow(reference) => self.fuse_workflow_task(&run, reference, &task).unwrap_or(false),
                 Task::Activity(_) | Task::Errand(_) => false,

@@ -34,7 +34,7 @@ impl Toll {
         self.bytes >= self.bytes_max
     }
 
-    /// For a piece of a chore, which has as much of its own: requests come first, and would leave it nothing.
+    /// For what follows the requests of a turn, and has as much of its own: they would leave it nothing.
     pub(super) fn begin_piece(&self) -> Piece {
         Piece { full_at: self.bytes.saturating_add(self.bytes_max) }
     }

@@ -16,6 +16,13 @@ const RUNS: usize = 40;
 
 type Enlarge = fn(&mut StartWorkflowExecutionRequest);
 
+/// Each large row makes the toll due.
+fn world() -> World {
+    let mut world = World::new();
+    (world.config.verify_rows, world.config.toll_bytes) = (false, 256 << 10);
+    world
+}
+
 fn large() -> Payload {
     Payload { data: vec![7; 300_000], ..Payload::default() }
 }
@@ -55,8 +62,8 @@ async fn most_reads(world: &World) -> usize {
 
 /// Closed runs are asked for at once, and none is in the cache.
 fn most_at_once(enlarge: Enlarge, answers_bytes_max: usize, ask: impl AsyncFn(&Client, &str)) -> usize {
-    let mut world = World::new();
-    (world.config.verify_rows, world.config.answers_bytes_max) = (false, answers_bytes_max);
+    let mut world = world();
+    world.config.answers_bytes_max = answers_bytes_max;
     let (ids, mut most) = (ids(), 0);
     world.live(async |life| {
         for id in &ids {
@@ -93,8 +100,7 @@ fn and_after_each_large_run_that_is_loaded() {
 #[test]
 fn also_if_it_is_for_a_timer() {
     const SLEEP: Duration = Duration::from_secs(30);
-    let mut world = World::new();
-    world.config.verify_rows = false;
+    let world = world();
     world.live(async |life| {
         for id in ids() {
             start(&life.client, &id, with_memo).await;
@@ -117,7 +123,7 @@ fn small_ones_are_read_in_one_go() {
 
 #[test]
 fn requests_that_are_put_off_keep_their_order() {
-    World::new().live(async |life| {
+    world().live(async |life| {
         let client = &life.client;
         start(client, "w", with_input).await;
         let names: Vec<_> = (0..20).map(|number| number.to_string()).collect();
