@@ -217,7 +217,8 @@ async def one_that_dies(stage: Stage, client: Client) -> None:
     command = stage.cluster.command_of(victim)
     stage.cluster.kill(victim)
     await stage.fires("PerpetuoNodeDown", "PerpetuoShardsUnderReplicated")
-    options = ["--scenario", "signals", "--concurrency", "16", "--duration", "25s"]
+    # One after the other, each is an entry of the same shard, however slow the machine is. The alert wants more than 1,000.
+    options = ["--scenario", "signals", "--concurrency", "1", "--warmup", "0s", "--count", "1500"]
     load = [stage.binary, "bench", "--address", stage.nodes[0]["grpc_address"], *options]
     await asyncio.to_thread(subprocess.run, load, check=True, stdout=subprocess.DEVNULL)
     await deeds(client, 2)
