@@ -14,6 +14,7 @@ mod compaction;
 mod fences;
 mod file;
 mod filter;
+mod garbage;
 mod key;
 mod layer;
 mod manifest;
@@ -36,8 +37,9 @@ use std::thread::{self, JoinHandle};
 use bytes::Bytes;
 
 use self::compaction::Setback;
-use self::file::{BlockCache, BlockWeight, SortedFile, Writer, file_name};
+use self::file::{BlockCache, BlockWeight, MeanRow, SortedFile, Writer, file_name};
 use self::filter::KeyHash;
+use self::garbage::Hidden;
 use self::layer::{Found, Layer, Merge, Value, Way, join_ranges};
 use self::manifest::Manifest;
 use self::memtable::Memtable;
@@ -66,10 +68,6 @@ impl Default for LsmConfig {
 
 /// Each snapshot may add one; more would make reads slow.
 const SEALED_MAX: usize = 16;
-/// What a deleted range hides at least, for want of knowing.
-const ROWS_PER_RANGE: u64 = 4;
-/// Of so many rows of a new file the older ones are asked, to estimate how much it hides.
-const HIDING_SAMPLES: u64 = 4096;
 /// Of rows, between two looks of a merge at what goes on around it.
 const LOOK_UP_BYTES: usize = 1 << 20;
 /// Deletions of the active memtable that are copied at first, beside the rows that a page needs.
@@ -386,7 +384,7 @@ impl Version {
     }
 
     fn files_with(&self, prefix: Option<KeyHash>) -> impl Iterator<Item = &SortedFile> {
-        self.files.iter().map(Arc::as_ref).filter(move |file| prefix.is_none() || file.may_touch(prefix))
+        self.files.iter().map(Arc::as_ref).filter(move |file| file.may_have(prefix))
     }
 }
 
@@ -414,13 +412,15 @@ impl Shared {
         }
         let blocks = config.cache_bytes as usize / block::BLOCK_BYTES;
         let cache = Arc::new(BlockCache::with_weighter(blocks, config.cache_bytes, BlockWeight));
-        let files = numbers
-            .iter()
-            .map(|&number| SortedFile::open(&*disk, number, Arc::clone(&cache), config.prefixes).map(Arc::new));
-        let files = files.collect::<io::Result<Vec<_>>>().map_err(|error| match error.kind() {
-            io::ErrorKind::NotFound => KvError::Damaged("a file that its manifest names is missing".into()),
-            _ => failed(&error),
-        })?;
+        let mut files = Vec::new();
+        for &number in numbers.iter().rev() {
+            let file = SortedFile::open(&*disk, number, Arc::clone(&cache), config.prefixes, MeanRow::of(&files));
+            let file = file.map_err(|error| match error.kind() {
+                io::ErrorKind::NotFound => KvError::Damaged("a file that its manifest names is missing".into()),
+                _ => failed(&error),
+            })?;
+            files.insert(0, Arc::new(file));
+        }
         let last_number = names.iter().filter_map(number_of).max().unwrap_or(0);
         let version = Arc::new(Version { sealed: Vec::new(), files, prefixes: config.prefixes });
         Ok(Self {
@@ -499,11 +499,10 @@ impl Shared {
         let extractor = self.config.prefixes;
         let rows_max: u64 = layers.iter().map(|layer| layer.rows_max()).sum();
         let prefixes_max = layers.iter().map(|layer| layer.prefixes_max()).sum();
-        let stride = (rows_max / HIDING_SAMPLES).max(1);
         let mut write = || {
             let mut writer = Writer::create(&*self.disk, number, rows_max, extractor, prefixes_max)?;
             let mut merge = Merge::new(layers.iter().copied(), (Bound::Unbounded, Bound::Unbounded), Way::Bulk)?;
-            let mut bytes = 0;
+            let (mut hidden, mut bytes) = (Hidden::new(older, extractor, number, rows_max), 0);
             while merge.advance()? {
                 let Some((key, value)) = merge.row() else { break };
                 bytes += key.len() + value.bytes();
@@ -512,24 +511,19 @@ impl Shared {
                     look_up()?;
                 }
                 let hash = KeyHash::of(key);
-                let is_hiding = || older.iter().any(|file| file.may_hold(hash));
-                writer.facts.hiding += match value {
-                    Value::Deleted if is_hiding() => 1,
-                    Value::Deleted => continue,
-                    _ if hash.is_one_of(stride) && is_hiding() => stride,
-                    _ => 0,
-                };
+                if matches!(value, Value::Deleted) && !older.iter().any(|file| file.may_hold(hash)) {
+                    continue;
+                }
+                hidden.add_row(key, hash);
                 writer.add(key, hash, value)?;
             }
             if !older.is_empty() {
-                let facts = merging::facts_of(older);
                 join_ranges(layers.iter().copied(), |start, end| {
-                    let hidden = older.iter().map(|file| file.bytes_between(start, end)).sum();
-                    writer.facts.hiding += compaction::as_rows(hidden, &facts).max(ROWS_PER_RANGE);
+                    hidden.add_range(start, end);
                     writer.add_range(start, end)
                 })?;
             }
-            writer.finish(Arc::clone(&self.cache))
+            writer.finish(Arc::clone(&self.cache), hidden.bytes(), MeanRow::of(older))
         };
         let written = write();
         if !matches!(written, Ok(Some(_)))
@@ -583,6 +577,8 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 #[cfg(test)]
 mod tests {
+    use xxhash_rust::xxh3::xxh3_64;
+
     use super::*;
     use crate::MemoryDisk;
 
@@ -605,17 +601,54 @@ mod tests {
         }
     }
 
+    /// Of rows with so many bytes that cannot be compressed.
+    fn fill(kv: &LsmKv, keys: impl Iterator<Item = u32>, bytes: impl Fn(u32) -> u32) {
+        let mut batch = Batch::default();
+        for key in keys {
+            let words = (0..bytes(key) / 8).map(|at| xxh3_64(&(u64::from(key) << 32 | u64::from(at)).to_le_bytes()));
+            batch.put(key.to_be_bytes().to_vec(), words.flat_map(u64::to_le_bytes).collect::<Vec<_>>());
+        }
+        kv.write(batch).unwrap();
+        kv.checkpoint().unwrap();
+    }
+
+    fn garbage(kv: &LsmKv) -> u64 {
+        kv.shared.read().version.files.iter().map(|file| file.facts.garbage).sum()
+    }
+
     #[test]
     fn what_a_large_file_hides_is_known_from_a_sample() {
-        const ROWS: u64 = 8 * HIDING_SAMPLES;
+        const ROWS: u32 = 32_768;
         let kv = open(usize::MAX / 4);
-        for first in [0, ROWS / 2] {
-            let mut batch = Batch::default();
-            (first..first + ROWS).for_each(|number| batch.put(number.to_be_bytes().to_vec(), "value"));
-            kv.write(batch).unwrap();
-            kv.checkpoint().unwrap();
+        [0, ROWS / 2].into_iter().for_each(|first| fill(&kv, first..first + ROWS, |_| 80));
+        let (known, bytes) = (garbage(&kv), kv.shared.read().version.files[1].facts.bytes);
+        assert!(known.abs_diff(bytes / 2) < bytes / 20, "{known} of {bytes}");
+    }
+
+    #[test]
+    fn what_files_hide_is_known_in_bytes_from_a_few_reads_and_after_a_start() {
+        const ROWS: u32 = 40_000;
+        let is_medium = |key: u32| key.is_multiple_of(20);
+        // Small rows by others, medium ones by others, and medium ones by ranges.
+        for (are_medium, by_ranges, each) in [(false, false, 88), (true, false, 4000), (true, true, 4000)] {
+            let (disk, config) = (MemoryDisk::new(), LsmConfig { has_thread: false, ..LsmConfig::default() });
+            let kv = LsmKv::open(Arc::new(disk.clone()), config).unwrap();
+            fill(&kv, 0..ROWS, |key| if is_medium(key) { 4000 } else { 80 });
+            let keys: Vec<_> = (0..ROWS / 2).filter(|key| is_medium(*key) == are_medium).collect();
+            for keys in keys.chunks(keys.len() / 4) {
+                let reads = disk.reads();
+                if by_ranges {
+                    let range = |key: &u32| [*key, key + 1].map(|key| Bytes::from(key.to_be_bytes().to_vec()));
+                    let ops = keys.iter().map(range).map(|[start, end]| Op::DeleteRange { start, end }).collect();
+                    kv.write(Batch { ops }).unwrap();
+                }
+                fill(&kv, keys.iter().copied().filter(|_| !by_ranges), |_| 0);
+                assert!(disk.reads() - reads <= 128, "{} reads", disk.reads() - reads);
+            }
+            let (known, hidden) = (garbage(&kv), keys.len() as u64 * each);
+            assert!(known.abs_diff(hidden) < hidden / 10, "{known} of {hidden}");
+            let again = garbage(&LsmKv::open(Arc::new(disk), config).unwrap());
+            assert!(again.abs_diff(known) < known / 100, "{again} for {known}");
         }
-        let hiding = kv.shared.read().version.files[0].facts.hiding;
-        assert!(hiding.abs_diff(ROWS / 2) < ROWS / 20, "{hiding} of {ROWS}");
     }
 }

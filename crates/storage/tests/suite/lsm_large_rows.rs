@@ -46,6 +46,11 @@ fn large_reads(disk: &MemoryDisk, work: impl FnOnce()) -> u64 {
     (disk.read_bytes() - before) / LARGE_BYTES
 }
 
+/// Of no owner.
+fn other_key(row: u16) -> Vec<u8> {
+    [[OWNERS, 0], row.to_be_bytes()].concat()
+}
+
 /// Both ways.
 fn pairs_in(kv: &LsmKv, scan: &Scan) -> usize {
     let [ascending, descending] = [scan, &scan.clone().reversed()].map(|scan| kv.scan(scan).unwrap().len());
@@ -122,9 +127,41 @@ fn a_merge_passes_on_no_damage() {
 #[test]
 fn their_room_is_given_back_however_many_small_rows_other_files_have() {
     let (disk, kv) = filled();
-    flush(&kv, |batch| (0..10_000_u16).for_each(|row| batch.put([[OWNERS, 0], row.to_be_bytes()].concat(), "")))
-        .unwrap();
+    flush(&kv, |batch| (0..10_000).for_each(|row| batch.put(other_key(row), ""))).unwrap();
     flush(&kv, |batch| batch.delete_range(vec![0], vec![OWNERS])).unwrap();
     disk.sync_dir().unwrap();
     assert!(disk.used() < 2 * LARGE_BYTES, "{}", disk.used());
+}
+
+#[test]
+fn and_if_each_is_hidden_by_a_row() {
+    let (disk, kv) = filled();
+    flush(&kv, |batch| (0..10_000).for_each(|row| batch.put(other_key(row), ""))).unwrap();
+    let hide = |batch: &mut Batch, owner| {
+        batch.put(vec![owner, LARGE[0]], "now small");
+        batch.delete(vec![owner, LARGE[1]]);
+    };
+    flush(&kv, |batch| (0..OWNERS).for_each(|owner| hide(batch, owner))).unwrap();
+    disk.sync_dir().unwrap();
+    assert!(disk.used() < 2 * LARGE_BYTES, "{}", disk.used());
+}
+
+#[test]
+fn they_are_not_written_again_for_small_rows_that_come_and_go() {
+    let (disk, kv) = filled();
+    let oldest = disk.list().unwrap().into_iter().find(|name| name.ends_with(".sst")).unwrap();
+    for round in 1..30 {
+        let replace = |batch: &mut Batch, row: u16| {
+            batch.put(other_key(row), "rewritten");
+            batch.put(other_key(round * 1000 + row), "new");
+            let gone = other_key((round - 1) * 1000 + row);
+            match row % 2 {
+                _ if round == 1 => {}
+                0 => batch.delete(gone),
+                _ => batch.delete_range(gone.clone(), [&gone[..], &[0]].concat()),
+            }
+        };
+        flush(&kv, |batch| (0..1000).for_each(|row| replace(batch, row))).unwrap();
+    }
+    assert!(disk.list().unwrap().contains(&oldest));
 }

@@ -78,6 +78,14 @@ impl Block {
         }
     }
 
+    /// What those of the rows that have a value take of the `stored` bytes, were all compressed alike.
+    pub(super) fn share(&self, rows: Range<usize>, stored: u64) -> u64 {
+        let begin = |at: usize| at.checked_sub(1).map_or(0, |before| self.rows[before].end);
+        let values = rows.filter(|at| self.rows[*at].value != DELETED);
+        let raw: u64 = values.map(|at| u64::from(self.rows[at].end - begin(at))).sum();
+        (stored * raw).div_ceil(self.raw.len().max(1) as u64)
+    }
+
     fn count(&self, is_before: impl Fn(&[u8]) -> bool) -> usize {
         self.rows.partition_point(|place| {
             let end = if place.value == DELETED { place.end } else { place.value };

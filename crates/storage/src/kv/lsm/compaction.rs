@@ -1,6 +1,6 @@
 //! Which files to merge. Files of like size are merged once there are eight of them, so that
 //! a row is written again once for each factor of eight by which the store grows; and all
-//! of them once half of what is stored is hidden by newer rows.
+//! of them once half of their bytes are garbage.
 
 use std::cmp::Ordering;
 use std::ops::Range;
@@ -18,14 +18,14 @@ const SETBACK_FLUSHES: u32 = 64;
 pub(super) struct Setback {
     bytes: u64,
     free: u64,
-    unhidden: u64,
+    live: u64,
     flushes: u32,
 }
 
 impl Setback {
     /// A merge of so many `bytes` began when all `files` were so, and as much was `free`.
     pub(super) fn new(bytes: u64, files: &[Facts], free: u64) -> Self {
-        Self { bytes, free, unhidden: unhidden(files), flushes: 0 }
+        Self { bytes, free, live: live(files), flushes: 0 }
     }
 
     /// Of the merges that are made meanwhile.
@@ -38,13 +38,13 @@ impl Setback {
     pub(super) fn is_over(&mut self, files: &[Facts], free: u64) -> bool {
         self.flushes += 1;
         let has_more_room = free >= self.free.saturating_add(self.free / 8) || free / 2 >= self.bytes;
-        has_more_room || unhidden(files) <= self.unhidden - self.unhidden / 8 || self.flushes >= SETBACK_FLUSHES
+        has_more_room || live(files) <= self.live - self.live / 8 || self.flushes >= SETBACK_FLUSHES
     }
 }
 
 /// The neighbours to merge, of `bytes_max` together, among all files from the newest to the oldest.
 pub(super) fn choose(files: &[Facts], bytes_max: u64) -> Option<Range<usize>> {
-    if files.len() > 1 && hiding(files) >= unhidden(files) && bytes_of(files) <= bytes_max {
+    if files.len() > 1 && garbage(files) >= live(files) && bytes_of(files) <= bytes_max {
         return Some(0..files.len());
     }
     choose_alike(files, bytes_max)
@@ -60,19 +60,12 @@ pub(super) fn bytes_of(files: &[Facts]) -> u64 {
     files.iter().map(|file| file.bytes).sum()
 }
 
-/// The share of all rows that this is of all bytes, since bytes are what a merge gives back. Not of one file: its rows may
-/// be far larger than those of the others.
-pub(super) fn as_rows(bytes: u64, files: &[Facts]) -> u64 {
-    let rows: u128 = files.iter().map(|file| u128::from(file.rows)).sum();
-    u64::try_from(rows * u128::from(bytes) / u128::from(bytes_of(files).max(1))).unwrap_or(u64::MAX)
+fn garbage(files: &[Facts]) -> u64 {
+    files.iter().map(|file| file.garbage).sum()
 }
 
-fn hiding(files: &[Facts]) -> u64 {
-    files.iter().map(|file| file.hiding).sum()
-}
-
-fn unhidden(files: &[Facts]) -> u64 {
-    files.iter().map(|file| file.rows).sum::<u64>().saturating_sub(hiding(files))
+fn live(files: &[Facts]) -> u64 {
+    bytes_of(files).saturating_sub(garbage(files))
 }
 
 /// The first files of this tier that are enough, with smaller ones between them.
@@ -100,7 +93,7 @@ mod tests {
     const FLUSH_BYTES: u64 = 36 << 20;
 
     fn file(bytes: u64) -> Facts {
-        Facts { bytes, rows: bytes.div_ceil(100), hiding: 0 }
+        Facts { bytes, rows: bytes.div_ceil(100), garbage: 0 }
     }
 
     #[test]
@@ -137,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn a_setback_ends_with_more_room_or_fewer_rows_or_time() {
+    fn a_setback_ends_with_more_room_or_less_to_keep_or_time() {
         let flushes = |bytes, free| {
             let mut setback = Setback::new(8000, &[file(8000)], 800);
             (1..1000).find(|_| setback.is_over(&[file(bytes)], free))
@@ -148,8 +141,8 @@ mod tests {
 
     #[test]
     fn what_is_hidden_goes_once_it_is_half() {
-        let old = Facts { bytes: 1 << 30, rows: 1000, hiding: 0 };
-        let new = |hiding| Facts { bytes: 1 << 20, rows: 200, hiding };
+        let old = file(1000);
+        let new = |garbage| Facts { garbage, ..file(200) };
         assert_eq!(choose(&[new(200), new(399), old], u64::MAX), None);
         assert_eq!(choose(&[new(300), new(400), old], u64::MAX), Some(0..3));
         assert_eq!(choose(&[new(200)], u64::MAX), None, "there is nothing below");

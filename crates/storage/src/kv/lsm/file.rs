@@ -50,8 +50,19 @@ impl Weighter<(u64, u64), Arc<Block>> for BlockWeight {
 pub(super) struct Facts {
     pub(super) bytes: u64,
     pub(super) rows: u64,
-    /// Rows in older files that this one hides, about.
-    pub(super) hiding: u64,
+    /// Bytes that a merge of all would give back for its sake, about: its deletions, and what it hides in older files.
+    pub(super) garbage: u64,
+}
+
+/// The unit of the garbage in an index: the mean row of all older files. Older versions count rows there.
+#[derive(Clone, Copy)]
+pub(super) struct MeanRow(u64);
+
+impl MeanRow {
+    pub(super) fn of(older: &[Arc<SortedFile>]) -> Self {
+        let sum = |part: fn(&Facts) -> u64| older.iter().map(|file| part(&file.facts)).sum::<u64>();
+        Self((sum(|facts| facts.bytes) / sum(|facts| facts.rows).max(1)).max(1))
+    }
 }
 
 pub(super) struct SortedFile {
@@ -75,6 +86,7 @@ impl SortedFile {
         number: u64,
         cache: Arc<BlockCache>,
         extractor: PrefixExtractor,
+        unit: MeanRow,
     ) -> io::Result<Self> {
         let file = disk.open(&file_name(number), OpenMode::Existing)?;
         let bytes = file.len()?;
@@ -96,7 +108,7 @@ impl SortedFile {
         }
         let mut fields = Fields(&index);
         let read = || {
-            let facts = Facts { bytes, rows: fields.u64()?, hiding: fields.u64()? };
+            let facts = Facts { bytes, rows: fields.u64()?, garbage: fields.u64()?.saturating_mul(unit.0) };
             let rows = fields.fences(0)?;
             let ranges = fields.fences(rows.last().map_or(0, Fence::end))?;
             Some(Self {
@@ -133,6 +145,11 @@ impl SortedFile {
         self.prefixes.as_ref().is_none_or(|filter| filter.may_touch(prefix))
     }
 
+    /// Whether it may say anything of keys with the prefix; of any keys, without one.
+    pub(super) fn may_have(&self, prefix: Option<KeyHash>) -> bool {
+        prefix.is_none() || self.may_touch(prefix)
+    }
+
     /// For the size of a filter.
     pub(super) fn prefixes_max(&self) -> u64 {
         self.prefixes.as_ref().map_or(self.facts.rows, |filter| filter.count)
@@ -146,13 +163,32 @@ impl SortedFile {
         self.filter.prefetch(keys);
     }
 
-    /// What lies in `start <= key < end`, by the blocks that begin there.
-    pub(super) fn bytes_between(&self, start: &[u8], end: &[u8]) -> u64 {
-        let offset = |key: &[u8]| {
-            let at = self.rows.before(key);
-            self.rows.get(at).or(self.ranges.first()).map_or(self.facts.bytes, |fence| fence.offset)
+    /// Those that may have rows in `start <= key < end`, which is not empty.
+    fn blocks_between(&self, start: &[u8], end: &[u8]) -> &[Fence] {
+        &self.rows[self.rows.of(start).unwrap_or(0)..self.rows.before(end)]
+    }
+
+    /// What lies in `start <= key < end`, without its first and last block.
+    pub(super) fn inner_bytes(&self, start: &[u8], end: &[u8]) -> u64 {
+        match self.blocks_between(start, end) {
+            [first, .., last] => last.offset.saturating_sub(first.end()),
+            _ => 0,
+        }
+    }
+
+    /// What its values take of those two, which are read for that. `None` when they have no such row.
+    pub(super) fn edge_bytes(&self, start: &[u8], end: &[u8]) -> Option<u64> {
+        let blocks = self.blocks_between(start, end);
+        let share = |fence: &Fence| {
+            if fence.is_large {
+                return (*fence.from >= *start).then_some(fence.len.into());
+            }
+            // No flush fails for an estimate. Whoever needs the block will tell.
+            let block = self.block(fence, false).ok()?;
+            let rows = block.before(Bound::Included(start))..block.until(Bound::Excluded(end));
+            (!rows.is_empty()).then(|| block.share(rows, fence.len.into()))
         };
-        offset(end).saturating_sub(offset(start))
+        blocks.first().into_iter().chain(blocks.iter().skip(1).next_back()).filter_map(share).reduce(|a, b| a + b)
     }
 
     /// The block at which a read from this key on begins, unless that is the large row of another key.
@@ -318,7 +354,7 @@ mod tests {
         let disk = MemoryDisk::new();
         disk.open(&file_name(1), OpenMode::CreateNew).unwrap().write_at(0, stored).unwrap();
         let cache = Arc::new(BlockCache::with_weighter(1, 0, BlockWeight));
-        SortedFile::open(&disk, 1, cache, PrefixExtractor::NONE).unwrap()
+        SortedFile::open(&disk, 1, cache, PrefixExtractor::NONE, MeanRow::of(&[])).unwrap()
     }
 
     #[test]

@@ -28,9 +28,9 @@ impl KeyHash {
         Self(xxh3_64(key))
     }
 
-    /// True for one of `keys` keys, as if by chance.
-    pub(super) fn is_one_of(self, keys: u64) -> bool {
-        self.0.is_multiple_of(keys)
+    /// True for one of `keys` keys, as if by chance, and for others with another `salt`. `keys` is a power of two.
+    pub(super) fn is_one_of(self, keys: u64, salt: u64) -> bool {
+        (self.0 ^ salt.wrapping_mul(MIX)) & (keys - 1) == 0
     }
 }
 

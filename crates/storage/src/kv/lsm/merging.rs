@@ -104,6 +104,6 @@ fn is_busy(error: &io::Error) -> bool {
     matches!(KvError::of_io(error), KvError::Busy(_))
 }
 
-pub(super) fn facts_of(files: &[Arc<SortedFile>]) -> Vec<Facts> {
+fn facts_of(files: &[Arc<SortedFile>]) -> Vec<Facts> {
     files.iter().map(|file| file.facts).collect()
 }

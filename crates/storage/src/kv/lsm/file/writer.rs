@@ -4,7 +4,7 @@ use std::io;
 use std::ops::{Bound, Range};
 use std::sync::Arc;
 
-use super::{BlockCache, FOOTER_BYTES, Facts, MAGIC, SortedFile, file_name};
+use super::{BlockCache, FOOTER_BYTES, Facts, MAGIC, MeanRow, SortedFile, file_name};
 use crate::disk::{Disk, DiskFile, OpenMode};
 use crate::kv::lsm::block::{self, BLOCK_BYTES, SMALL_BLOCK_BYTES};
 use crate::kv::lsm::fences::{Fence, Fences, separator};
@@ -31,6 +31,8 @@ pub(in crate::kv::lsm) struct Writer {
     /// Where its last key is.
     last: Range<usize>,
     is_small: bool,
+    /// How much of it is deletions.
+    deleting_bytes: usize,
     rows: Fences,
     /// Once there is a deleted range, no row follows.
     ranges: Option<Fences>,
@@ -39,7 +41,7 @@ pub(in crate::kv::lsm) struct Writer {
     hashes: Vec<KeyHash>,
     extractor: PrefixExtractor,
     prefixes: PrefixFilter,
-    pub(in crate::kv::lsm) facts: Facts,
+    facts: Facts,
 }
 
 impl Writer {
@@ -61,6 +63,7 @@ impl Writer {
             from: Box::default(),
             last: 0..0,
             is_small: false,
+            deleting_bytes: 0,
             rows: Fences::default(),
             ranges: None,
             filter: Filter::new(rows_max),
@@ -97,7 +100,11 @@ impl Writer {
         }
         self.is_small |= is_alone;
         self.note(key, hash);
+        let begin = self.raw.len();
         self.last = block::push_row(&mut self.raw, key, value);
+        if value.is_none() {
+            self.deleting_bytes += self.raw.len() - begin;
+        }
         Ok(())
     }
 
@@ -136,17 +143,24 @@ impl Writer {
         }
         self.prefixes.add_range(self.extractor.of_range((Bound::Included(start), Bound::Excluded(end))));
         block::push_row(&mut self.raw, start, Some(end));
+        self.deleting_bytes = self.raw.len();
         if self.raw.len() >= BLOCK_BYTES { self.end_block() } else { Ok(()) }
     }
 
     /// Durable but for its name. `None` when nothing was added, and the file is of no use.
-    pub(in crate::kv::lsm) fn finish(mut self, cache: Arc<BlockCache>) -> io::Result<Option<SortedFile>> {
+    pub(in crate::kv::lsm) fn finish(
+        mut self,
+        cache: Arc<BlockCache>,
+        hidden_bytes: u64,
+        unit: MeanRow,
+    ) -> io::Result<Option<SortedFile>> {
         self.end_block()?;
+        self.facts.garbage += hidden_bytes;
         if self.rows.is_empty() && self.ranges.is_none() {
             return Ok(None);
         }
         self.prefixes.write(&mut self.out);
-        self.write_index();
+        self.write_index(unit);
         self.write_out()?;
         self.file.sync_data()?;
         let facts = Facts { bytes: self.at, ..self.facts };
@@ -161,6 +175,8 @@ impl Writer {
         }
         let begin = self.out.len();
         block::close(&self.raw, &mut self.out);
+        let (deleting, stored) = (std::mem::take(&mut self.deleting_bytes), self.out.len() - begin);
+        self.facts.garbage += (deleting * stored / self.raw.len()) as u64;
         self.add_fence(begin, false)
     }
 
@@ -176,11 +192,11 @@ impl Writer {
         if self.out.len() >= WRITE_BYTES { self.write_out() } else { Ok(()) }
     }
 
-    fn write_index(&mut self) {
+    fn write_index(&mut self, MeanRow(unit): MeanRow) {
         let begin = self.out.len();
         let index = &mut self.out;
         index.extend_from_slice(&self.facts.rows.to_le_bytes());
-        index.extend_from_slice(&self.facts.hiding.to_le_bytes());
+        index.extend_from_slice(&((self.facts.garbage + unit / 2) / unit).to_le_bytes());
         for fences in [&self.rows, self.ranges.as_deref().unwrap_or_default()] {
             index.extend_from_slice(&(fences.len() as u64).to_le_bytes());
             for Fence { from, offset, len, .. } in fences {
