@@ -81,6 +81,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .boxed(".perpetuo.internal.v1.MatchingRequest.request.poll_activity")
         .boxed(".perpetuo.internal.v1.MatchingRequest.request.respond_query")
         .boxed(".perpetuo.internal.v1.MatchingResponse.response.query")
+        .boxed(".perpetuo.internal.v1.DispatchQuery.first_page")
         .boxed(".perpetuo.internal.v1.RespondWorkflowTaskCompleted.request")
         .boxed(".perpetuo.internal.v1.StartWorkflowTask.poll")
         .boxed(".perpetuo.internal.v1.StartActivityTask.poll")

@@ -34,10 +34,12 @@ pub enum Feature {
     PackedLog,
     /// Closed runs wait for their removal in a table of their own, apart from timers.
     RetentionLane,
+    /// A query waits for a worker without its history, if that is large. Matching fetches it.
+    LateQueryPages,
 }
 
 impl Feature {
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::Gossip,
         Self::Schedules,
         Self::BatchJobs,
@@ -45,6 +47,7 @@ impl Feature {
         Self::PendingTasks,
         Self::PackedLog,
         Self::RetentionLane,
+        Self::LateQueryPages,
     ];
 
     #[must_use]
@@ -57,6 +60,7 @@ impl Feature {
             Self::PendingTasks => "pending-tasks",
             Self::PackedLog => "packed-log",
             Self::RetentionLane => "retention-lane",
+            Self::LateQueryPages => "late-query-pages",
         }
     }
 }

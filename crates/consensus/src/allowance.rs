@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use bytes::Bytes;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
@@ -53,6 +54,16 @@ pub struct Claim {
     is_granted: watch::Receiver<bool>,
 }
 
+impl Terms {
+    /// For answers that have not left the node. The client of one that takes longer is probably gone. Were that short, a
+    /// line that is merely slow would get more and more.
+    #[must_use]
+    pub fn of_answers(bytes_max: usize, large_bytes_min: usize) -> Self {
+        let (bytes_max, large_bytes_min) = (bytes_max as u64, large_bytes_min.min(bytes_max) as u64);
+        Self { bytes_max, large_bytes_min, lapses_after: Duration::from_secs(10) }
+    }
+}
+
 impl Allowance {
     #[must_use]
     pub fn new(terms: Terms) -> Arc<Self> {
@@ -63,6 +74,11 @@ impl Allowance {
     #[must_use]
     pub fn of_log(bytes_max: u64) -> Arc<Self> {
         Self::new(Terms { bytes_max, large_bytes_min: bytes_max / LARGE_ONES_MAX, lapses_after: LAPSES_AFTER })
+    }
+
+    #[must_use]
+    pub fn large_bytes_min(&self) -> u64 {
+        self.terms.large_bytes_min
     }
 
     /// What is small needs none. A large proposal counts for each of its copies, since each log also gets what other
@@ -115,6 +131,12 @@ impl Claim {
         *self.is_granted.borrow()
     }
 
+    /// The same bytes. The claim ends when nobody has any of them.
+    #[must_use]
+    pub fn holding(self, bytes: Bytes) -> Bytes {
+        Bytes::from_owner(Claimed { bytes, _claim: self })
+    }
+
     /// Resolves when it is granted, or dropped.
     pub fn decided(&self) -> impl Future<Output = ()> + use<> {
         let (allowance, mut is_granted) = (Arc::clone(&self.of), self.is_granted.clone());
@@ -126,6 +148,17 @@ impl Claim {
                 allowance.lock().grant(allowance.terms);
             }
         }
+    }
+}
+
+struct Claimed {
+    bytes: Bytes,
+    _claim: Claim,
+}
+
+impl AsRef<[u8]> for Claimed {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
     }
 }
 

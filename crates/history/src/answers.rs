@@ -1,5 +1,5 @@
-//! Large answers of reads, from when a shard has made them until they have left the node. Shards make them faster than
-//! any line takes them, so that a crowd of readers would have all of theirs in memory at once.
+//! Large answers of reads and outcomes of updates, from when a shard has made them until they have left the node. Shards
+//! make them faster than any line takes them, so that a crowd would have all of theirs in memory at once.
 //!
 //! ```text
 //! made ─▶ small, or there is room ─────────────────────────────────────▶ sent
@@ -8,39 +8,35 @@
 //! Only a made one tells its size. See `docs/rfd/0035-large-reads.md`.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use bytes::Bytes;
 use consensus::{Allowance, Claim, Terms};
 
-use crate::shard::Answer;
+use crate::shard::{Answer, Progress};
 
-const LARGE_BYTES_MIN: u64 = 32 << 10;
-/// The client of an answer that takes longer is probably gone. Were this short, a line that is merely slow would get more
-/// and more.
-const LAPSES_AFTER: Duration = Duration::from_secs(10);
+/// Less is counted nowhere, so that the usual load never waits.
+pub(crate) const LARGE_BYTES_MIN: usize = 32 << 10;
 
 /// Of a node.
 #[derive(Clone)]
 pub(crate) struct AnswerRoom(Arc<Allowance>);
 
-/// Its claim ends when nobody has any of its bytes.
-struct Claimed {
-    body: Bytes,
-    _claim: Claim,
-}
-
 impl AnswerRoom {
     pub(crate) fn new(bytes_max: usize) -> Self {
-        let bytes_max = bytes_max as u64;
-        let large_bytes_min = LARGE_BYTES_MIN.min(bytes_max);
-        Self(Allowance::new(Terms { bytes_max, large_bytes_min, lapses_after: LAPSES_AFTER }))
+        Self(Allowance::new(Terms::of_answers(bytes_max, LARGE_BYTES_MIN)))
+    }
+
+    pub(crate) fn is_large(&self, bytes: u64) -> bool {
+        bytes >= self.0.large_bytes_min()
+    }
+
+    /// `None` for a small one.
+    pub(crate) fn claim(&self, bytes: usize) -> Option<Claim> {
+        self.0.claim(bytes, || 1)
     }
 
     /// The answer, or what its reader has to wait for.
     pub(crate) fn admit(&self, answer: Answer) -> Answer {
-        let Answer::Response(response) = &answer else { return answer };
-        match self.0.claim(response.body.len(), || 1) {
+        match self.claim(answer.bytes()) {
             None => answer,
             Some(claim) if claim.is_granted() => holding(answer, claim),
             Some(claim) => Answer::WaitForRoom(claim),
@@ -49,14 +45,10 @@ impl AnswerRoom {
 }
 
 pub(crate) fn holding(mut answer: Answer, claim: Claim) -> Answer {
-    if let Answer::Response(response) = &mut answer {
-        response.body = Bytes::from_owner(Claimed { body: std::mem::take(&mut response.body), _claim: claim });
+    match &mut answer {
+        Answer::Response(response) => response.body = claim.holding(std::mem::take(&mut response.body)),
+        Answer::Update(wait) if matches!(wait.now, Progress::Completed(_)) => wait.claim = Some(claim),
+        _ => {}
     }
     answer
-}
-
-impl AsRef<[u8]> for Claimed {
-    fn as_ref(&self) -> &[u8] {
-        &self.body
-    }
 }

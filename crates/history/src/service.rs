@@ -68,6 +68,7 @@ struct Inner {
     /// By their first cell.
     shards: RwLock<Vec<Shard>>,
     allowance: Arc<Allowance>,
+    answers: AnswerRoom,
     config: Config,
     router: Router,
     namespaces: Namespaces,
@@ -92,14 +93,15 @@ impl Service {
         config.validate()?;
         let (budget, gates) = (Budget::new(&config), Arc::new(Gates::new(&config)));
         let config = config.per_shard(hosted.shards_of_cluster());
+        let answers = AnswerRoom::new(config.answers_bytes_max);
         let inner = Inner {
             shards: RwLock::default(),
             allowance: Allowance::of_log(config.allowance_bytes),
+            answers: answers.clone(),
             config: config.clone(),
             router: router.clone(),
             namespaces: namespaces.clone(),
         };
-        let answers = AnswerRoom::new(config.answers_bytes_max);
         let common = Common { config, budget, gates, answers, kv, router, namespaces, clock, entropy };
         let (stop, handle) = (CancellationToken::new(), Handle { inner: Arc::new(inner) });
         let mut service = Self { hosted, common, new: Vec::new(), stop, handle };
@@ -187,14 +189,12 @@ impl HistoryService for Handle {
         // The future of every call would have room for the largest kind, were these not boxed.
         let answer = match &request.request {
             Some(Request::GetHistory(_)) => self.read_history(request, deadline).await,
-            Some(Request::GetHistoryReverse(_) | Request::Describe(_)) => {
-                self.read(&request, deadline).await.and_then(response)
-            }
             Some(Request::Reset(_) | Request::ResetTo(_)) => Box::pin(self.reset(&request, deadline)).await,
             Some(Request::Query(_)) => Box::pin(self.query(request, deadline)).await,
             Some(Request::Update(_) | Request::PollUpdate(_) | Request::UpdateWithStart(_)) => {
                 Box::pin(self.update(request, deadline)).await
             }
+            Some(read) if shard::waits_for_room(read) => self.read(&request, deadline).await.and_then(response),
             _ => self.ask(request, Attempt::First, deadline).await.and_then(response),
         };
         if is_repeatable { answer.map_err(error::ask_the_next_leader) } else { answer }

@@ -71,6 +71,7 @@ pub(crate) use gates::Gates;
 pub(crate) use history::empty_page;
 pub(crate) use input::{Answer, Ask, Attempt, Input, Progress, QueryDispatch, QueryOutcome, UpdateWait};
 use leader::{Ended, Leader, Stop};
+pub(crate) use requests::waits_for_room;
 
 use crate::Config;
 use crate::answers::AnswerRoom;

@@ -28,7 +28,6 @@ use crate::count;
 use crate::key::Key;
 use crate::matcher::{Input, PollerId, Rank};
 use crate::parting::Serving;
-use crate::query::query_answer;
 use crate::state::{Delivery, Held, Limits, Start, Waiter, Work, exhausted};
 use crate::statistics::Seen;
 use crate::{Config, Handle};
@@ -75,7 +74,7 @@ impl Line {
 }
 
 /// What came of starting a task.
-enum Started {
+pub(crate) enum Started {
     Answer(Bytes),
     /// The reference was stale.
     Gone,
@@ -216,14 +215,12 @@ impl Handle {
         Ok(Some(ticket))
     }
 
-    async fn start(
+    /// Asks a shard while a poll waits.
+    pub(crate) async fn ask_for_poll(
         &self,
-        ask: &Poll,
-        start: &Start,
-        namespace: &str,
+        request: Box<HistoryRequest>,
         deadline: Instant,
     ) -> Result<HistoryResponse, Error> {
-        let request = start_request(ask, start, namespace);
         let deadline = deadline.min(Instant::now() + self.inner.config.start_timeout);
         // The router gives up at the deadline by itself; this holds should it not.
         timeout_at(deadline, self.inner.upstream.history(request, deadline))
@@ -257,10 +254,14 @@ impl Ticket<'_> {
         // From here on a dropped poll gives the task back.
         let held = self.held.insert(held);
         let started = match &mut held.payload {
-            Work::Query { id, task } => Started::Answer(query_answer(self.handle, self.key, *id, task)),
+            Work::Query { id, query } => {
+                // In a box, or the future of every poll would have room for it.
+                Box::pin(self.handle.start_query(self.key, namespace, *id, query, deadline)).await
+            }
             Work::Start(start) => {
                 start.request_id.get_or_insert_with(|| self.handle.inner.entropy.uuid());
-                judge(self.handle.start(self.ask, start, namespace, deadline).await, &self.handle.inner.config)
+                let request = start_request(self.ask, start, namespace);
+                judge(self.handle.ask_for_poll(request, deadline).await, &self.handle.inner.config)
             }
         };
         let mut held = self.held.take()?;
@@ -395,6 +396,17 @@ fn start_request(ask: &Poll, start: &Start, namespace: &str) -> Box<HistoryReque
     })
 }
 
+pub(crate) fn is_passing(error: &Error) -> bool {
+    matches!(
+        error,
+        Error::Unavailable(_)
+            | Error::NotLeader { .. }
+            | Error::DeadlineExceeded
+            | Error::Canceled
+            | Error::ResourceExhausted { .. }
+    )
+}
+
 /// A task is only ever dropped when its shard says that it is gone: what matching has
 /// accepted, the shard does not offer again by itself.
 fn judge(response: Result<HistoryResponse, Error>, config: &Config) -> Started {
@@ -402,13 +414,7 @@ fn judge(response: Result<HistoryResponse, Error>, config: &Config) -> Started {
         Ok(response) if response.task_gone => Started::Gone,
         Ok(response) => Started::Answer(response.body),
         Err(Error::NotFound(_) | Error::NamespaceNotFound(_)) => Started::Gone,
-        Err(
-            error @ (Error::Unavailable(_)
-            | Error::NotLeader { .. }
-            | Error::DeadlineExceeded
-            | Error::Canceled
-            | Error::ResourceExhausted { .. }),
-        ) => {
+        Err(error) if is_passing(&error) => {
             debug!(%error, "the task could not be started; it rests");
             Started::Failed(config.start_retry)
         }

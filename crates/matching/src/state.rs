@@ -12,9 +12,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use api::Error;
-use api::internal::TaskRef;
+use api::internal::{DispatchQuery, TaskRef};
 use base::Timestamp;
-use bytes::Bytes;
 use cluster::{FusedTask, Poll, Reservation};
 use temporalio_protos::temporal::api::enums::v1::{ResourceExhaustedCause, ResourceExhaustedScope};
 use temporalio_protos::temporal::api::workflowservice::v1::RespondQueryTaskCompletedRequest;
@@ -63,11 +62,7 @@ impl TaskKey {
 #[derive(Debug)]
 pub(crate) enum Work {
     Start(Box<Start>),
-    Query {
-        id: u64,
-        /// An encoded `PollWorkflowTaskQueueResponse` that lacks its token.
-        task: Bytes,
-    },
+    Query { id: u64, query: Box<DispatchQuery> },
 }
 
 impl Work {
@@ -123,6 +118,8 @@ pub(crate) enum Delivery {
 pub(crate) enum QueryEnd {
     Answer(Box<RespondQueryTaskCompletedRequest>),
     NoPoller,
+    /// Its history is not to be had any more.
+    Failed(Error),
 }
 
 /// What is left to do after a step.

@@ -105,6 +105,7 @@ impl Handle {
             request: Some(matching_request::Request::DispatchQuery(DispatchQuery {
                 task: dispatch.task,
                 timeout: prost_types::Duration::try_from(left).ok(),
+                first_page: dispatch.first_page,
             })),
             ..MatchingRequest::default()
         };

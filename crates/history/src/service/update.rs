@@ -6,12 +6,15 @@
 //!    └──lost───────┘
 //! ```
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use api::Error;
 use api::internal::history_request::Request;
 use api::internal::{HistoryRequest, HistoryResponse};
+use bytes::Bytes;
 use cluster::bind;
+use consensus::Claim;
 use prost::Message;
 use temporalio_protos::temporal::api::common::v1::{Link, WorkflowExecution, link};
 use temporalio_protos::temporal::api::enums::v1::{EventType, UpdateWorkflowExecutionLifecycleStage as Stage};
@@ -24,9 +27,9 @@ use temporalio_protos::temporal::api::workflowservice::v1::{
 };
 use tokio::time::{Instant, timeout_at};
 
-use super::{Handle, response};
+use super::{Handle, response, within};
 use crate::error;
-use crate::shard::{Answer, Attempt, Progress, UpdateWait};
+use crate::shard::{Answer, Progress, UpdateWait};
 
 /// How often a request may be made anew: each time that a workflow task failed.
 const TRIES_MAX: usize = 20;
@@ -60,9 +63,9 @@ impl Handle {
         let give_up = Instant::now() + patience;
         let mut closings = 0;
         for _ in 0..TRIES_MAX {
-            let answer = self.ask(request.clone(), Attempt::First, deadline).await?;
+            let answer = self.read(&request, deadline).await?;
             let Answer::Update(wait) = answer else { return response(answer) };
-            let UpdateWait { run_id, now, next, start } = *wait;
+            let UpdateWait { run_id, now, next, start, claim } = *wait;
             if asked.kind == Kind::Poll {
                 // The next run of the workflow does not know this update.
                 bind::to_run(&mut request, &run_id);
@@ -94,10 +97,33 @@ impl Handle {
                         return Err(with_start_failed(false, Error::Aborted(error.to_string())));
                     }
                 }
-                progress => return Ok(encoded(&asked, run_id, start, progress)),
+                progress => {
+                    let claim = self.room_for(&progress, claim, deadline).await?;
+                    let body = encoded(&asked, run_id, start, progress);
+                    let body = match claim {
+                        Some(claim) => claim.holding(body),
+                        None => body,
+                    };
+                    return Ok(HistoryResponse { body, ..HistoryResponse::default() });
+                }
             }
         }
         Err(Error::Unavailable("workflow update was aborted".into()))
+    }
+
+    /// Those who have waited for an outcome share it, until each has room for an answer of its own.
+    async fn room_for(
+        &self,
+        progress: &Progress,
+        held: Option<Claim>,
+        deadline: Instant,
+    ) -> Result<Option<Claim>, Error> {
+        let Progress::Completed(outcome) = progress else { return Ok(None) };
+        let claim = held.or_else(|| self.inner.answers.claim(outcome.encoded_len()));
+        if let Some(claim) = claim.as_ref().filter(|claim| !claim.is_granted()) {
+            within(deadline, claim.decided()).await?;
+        }
+        Ok(claim)
     }
 }
 
@@ -165,14 +191,9 @@ fn asked(request: &HistoryRequest) -> Result<Asked, Error> {
     })
 }
 
-fn encoded(
-    asked: &Asked,
-    run_id: String,
-    start: Option<StartWorkflowExecutionResponse>,
-    progress: Progress,
-) -> HistoryResponse {
+fn encoded(asked: &Asked, run_id: String, start: Option<StartWorkflowExecutionResponse>, progress: Progress) -> Bytes {
     let (stage, outcome) = match progress {
-        Progress::Completed(outcome) => (Stage::Completed, Some(*outcome)),
+        Progress::Completed(outcome) => (Stage::Completed, Some(Arc::unwrap_or_clone(outcome))),
         Progress::Accepted => (Stage::Accepted, None),
         Progress::Admitted | Progress::Failed(_) | Progress::Lost => (Stage::Admitted, None),
     };
@@ -194,7 +215,7 @@ fn encoded(
             ExecuteMultiOperationResponse { responses: vec![start, update] }.encode_to_vec()
         }
     };
-    HistoryResponse { body: body.into(), ..HistoryResponse::default() }
+    body.into()
 }
 
 /// To the event that accepted the update; a failed one may have left none.

@@ -1,5 +1,7 @@
 //! What comes into the loop, and what goes back to the task that asked.
 
+use std::sync::Arc;
+
 use api::Error;
 use api::internal::{HistoryRequest, HistoryResponse, PartitionKey};
 use base::{ShardId, Term};
@@ -8,7 +10,9 @@ use consensus::Claim;
 use prost::Message;
 use temporalio_protos::temporal::api::query::v1::WorkflowQueryResult;
 use temporalio_protos::temporal::api::update::v1::Outcome;
-use temporalio_protos::temporal::api::workflowservice::v1::StartWorkflowExecutionResponse;
+use temporalio_protos::temporal::api::workflowservice::v1::{
+    GetWorkflowExecutionHistoryRequest, StartWorkflowExecutionResponse,
+};
 use tokio::sync::{oneshot, watch};
 use traces::{Kind, Span};
 
@@ -76,7 +80,8 @@ pub(crate) enum Answer {
 pub(crate) enum Progress {
     Admitted,
     Accepted,
-    Completed(Box<Outcome>),
+    /// One for all who have waited.
+    Completed(Arc<Outcome>),
     Failed(Error),
     /// It never reached the run; the request is made again.
     Lost,
@@ -89,6 +94,8 @@ pub(crate) struct UpdateWait {
     pub(crate) next: Option<watch::Receiver<Progress>>,
     /// What came of the start, if one came with the update.
     pub(crate) start: Option<StartWorkflowExecutionResponse>,
+    /// Room for the outcome that it has `now`, if that is large.
+    pub(crate) claim: Option<Claim>,
 }
 
 pub(crate) enum QueryOutcome {
@@ -105,6 +112,8 @@ pub(crate) struct QueryDispatch {
     pub(crate) partition: PartitionKey,
     /// An encoded `PollWorkflowTaskQueueResponse` without its token.
     pub(crate) task: Bytes,
+    /// In the place of its history.
+    pub(crate) first_page: Option<Box<GetWorkflowExecutionHistoryRequest>>,
 }
 
 impl Answer {

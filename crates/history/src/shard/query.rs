@@ -9,6 +9,7 @@
 use std::collections::HashMap;
 
 use api::internal::{HistoryPageToken, PartitionKey, TaskKind};
+use cluster::Feature;
 use execution::workflow::Command;
 use prost::Message;
 use temporalio_protos::temporal::api::common::v1::WorkflowType;
@@ -18,7 +19,7 @@ use temporalio_protos::temporal::api::enums::v1::{
 use temporalio_protos::temporal::api::query::v1::{QueryRejected, WorkflowQuery, WorkflowQueryResult};
 use temporalio_protos::temporal::api::taskqueue::v1::TaskQueue;
 use temporalio_protos::temporal::api::workflowservice::v1::{
-    PollWorkflowTaskQueueResponse, QueryWorkflowRequest, QueryWorkflowResponse,
+    GetWorkflowExecutionHistoryRequest, PollWorkflowTaskQueueResponse, QueryWorkflowRequest, QueryWorkflowResponse,
 };
 use tokio::sync::oneshot;
 
@@ -98,7 +99,7 @@ impl Leader {
 
     /// The query as a task of its own, with the history that the worker needs for it: the whole, or nothing. A worker
     /// that still holds the workflow answers from what it has; given newer events, an SDK would take them for a
-    /// workflow task's, and refuse them.
+    /// workflow task's, and refuse them. Of a large one the task only says where it is.
     fn query_now(&mut self, run: &RunKey, query: WorkflowQuery, attempt: Attempt) -> Result<Answer, Fault> {
         let state = self.state(run);
         let (sticky, normal) = state.query_queues();
@@ -117,8 +118,16 @@ impl Leader {
             }),
             ..PollWorkflowTaskQueueResponse::default()
         };
-        let mut history = Vec::new();
-        if sticky.is_none() {
+        let is_late = self.context.answers.is_large(state.history_bytes())
+            && self.context.namespaces.has_feature(Feature::LateQueryPages);
+        let (mut history, mut first_page) = (Vec::new(), None);
+        if sticky.is_none() && is_late {
+            first_page = Some(Box::new(GetWorkflowExecutionHistoryRequest {
+                execution: Some(state.execution()),
+                next_page_token: HistoryPageToken::at(run, 1, end).encode_to_vec(),
+                ..GetWorkflowExecutionHistoryRequest::default()
+            }));
+        } else if sticky.is_none() {
             let page = self.page(run, 1, end, self.context.config.history_page_events_max)?;
             if page.next < end {
                 task.next_page_token = HistoryPageToken::at(run, page.next, end).encode_to_vec();
@@ -134,7 +143,7 @@ impl Leader {
         };
         let task = wire::with_field(&task, wire::HISTORY_OF_TASK, &history);
         let run_id = run.run_id.as_str().to_owned();
-        Ok(Answer::QueryNow(Box::new(QueryDispatch { run_id, partition, task })))
+        Ok(Answer::QueryNow(Box::new(QueryDispatch { run_id, partition, task, first_page })))
     }
 
     /// The queries that ride on a workflow task that is handed out now.

@@ -46,6 +46,21 @@ fn begins(request: &Request) -> bool {
     )
 }
 
+/// Whether an answer may be dropped and made again. An update has an outcome at once only if it was completed before, and
+/// then it has changed nothing.
+pub(crate) fn waits_for_room(request: &Request) -> bool {
+    matches!(
+        request,
+        Request::Describe(_)
+            | Request::DescribeSchedule(_)
+            | Request::GetHistory(_)
+            | Request::GetHistoryReverse(_)
+            | Request::Update(_)
+            | Request::PollUpdate(_)
+            | Request::UpdateWithStart(_)
+    )
+}
+
 impl Leader {
     pub(super) fn answer(&mut self, ask: Ask) -> Result<Answer, Fault> {
         let Ask { request, attempt } = ask;
@@ -55,18 +70,17 @@ impl Leader {
         if begins(&request) {
             self.check_namespace(&caller)?;
         }
-        match request {
+        let may_wait = waits_for_room(&request);
+        let answer = match request {
             Request::Start(request) => self.start(&caller, *request),
             Request::SignalWithStart(request) => self.signal_with_start(&caller, *request),
             Request::Signal(request) => self.signal(&caller, request),
             Request::RequestCancel(request) => self.request_cancel(&caller, request),
             Request::Terminate(request) => self.terminate(&caller, request),
             Request::ResetSticky(request) => self.reset_sticky(&caller, request),
-            Request::Describe(request) => self.describe(&caller, request).map(|read| self.in_room(read, attempt)),
-            Request::GetHistory(request) => self.get_history(&caller, &request).map(|read| self.in_room(read, attempt)),
-            Request::GetHistoryReverse(request) => {
-                self.get_history_reverse(&caller, request).map(|read| self.in_room(read, attempt))
-            }
+            Request::Describe(request) => self.describe(&caller, request),
+            Request::GetHistory(request) => self.get_history(&caller, &request),
+            Request::GetHistoryReverse(request) => self.get_history_reverse(&caller, request),
             Request::Query(request) => self.query(&caller, request, attempt),
             Request::Update(request) => self.update(&caller, request),
             Request::PollUpdate(request) => self.poll_update(&caller, &request),
@@ -111,7 +125,8 @@ impl Leader {
             Request::DescribeBatch(request) => self.describe_batch(&caller, &request),
             Request::ResetTo(request) => self.reset_to(&caller, request),
             Request::IsReclaimed(_) => self.is_reclaimed(&caller),
-        }
+        };
+        if may_wait { answer.map(|read| self.in_room(read, attempt)) } else { answer }
     }
 
     fn in_room(&mut self, read: Answer, attempt: Attempt) -> Answer {

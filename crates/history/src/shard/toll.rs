@@ -4,9 +4,7 @@
 //! So a shard that has moved so much stands still until it has passed a turnstile of the node. See `docs/rfd/0038-large-rows.md`.
 
 use crate::Config;
-
-/// Less is not counted, so that the usual load never pays.
-const LARGE_BYTES_MIN: usize = 32 << 10;
+use crate::answers::LARGE_BYTES_MIN;
 
 /// What a shard has read or answered in large pieces since it last passed the turnstile.
 pub(super) struct Toll {

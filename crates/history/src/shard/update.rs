@@ -8,6 +8,7 @@
 //! ```
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use api::Error;
 use execution::workflow::{Change, Command, Reply, Soft, State, UpdateEnd, UpdateStage};
@@ -79,8 +80,8 @@ impl Leader {
     /// How far a known update of a loaded run is, and how to hear more.
     pub(super) fn update_wait(&mut self, run: &RunKey, id: &str, stage: UpdateStage) -> Result<UpdateWait, Fault> {
         let now = match stage {
-            UpdateStage::Completed { event_id } => Progress::Completed(Box::new(self.outcome(run, event_id)?)),
-            UpdateStage::Failed(failure) => Progress::Completed(Box::new(failed(*failure))),
+            UpdateStage::Completed { event_id } => Progress::Completed(Arc::new(self.outcome(run, event_id)?)),
+            UpdateStage::Failed(failure) => Progress::Completed(Arc::new(failed(*failure))),
             UpdateStage::Accepted => Progress::Accepted,
             UpdateStage::Admitted | UpdateStage::Unknown => Progress::Admitted,
         };
@@ -88,7 +89,7 @@ impl Leader {
             Progress::Admitted | Progress::Accepted => Some(self.subscribe(run, id)),
             _ => None,
         };
-        Ok(UpdateWait { run_id: run.run_id.as_str().to_owned(), now, next, start: None })
+        Ok(UpdateWait { run_id: run.run_id.as_str().to_owned(), now, next, start: None, claim: None })
     }
 
     fn subscribe(&mut self, run: &RunKey, id: &str) -> watch::Receiver<Progress> {
@@ -160,7 +161,7 @@ fn told(change: &Change) -> Option<(&str, Progress)> {
             }
             Attributes::WorkflowExecutionUpdateCompletedEventAttributes(a) => {
                 let outcome = a.outcome.clone().unwrap_or_default();
-                Some((&a.meta.as_ref()?.update_id, Progress::Completed(Box::new(outcome))))
+                Some((&a.meta.as_ref()?.update_id, Progress::Completed(Arc::new(outcome))))
             }
             _ => None,
         },
@@ -171,7 +172,7 @@ fn told(change: &Change) -> Option<(&str, Progress)> {
 
 fn ended(end: &UpdateEnd) -> Progress {
     match end {
-        UpdateEnd::Rejected(failure) => Progress::Completed(Box::new(failed((**failure).clone()))),
+        UpdateEnd::Rejected(failure) => Progress::Completed(Arc::new(failed((**failure).clone()))),
         UpdateEnd::Refused(rejection) => Progress::Failed(error::rejected(rejection.clone())),
         UpdateEnd::Lost => Progress::Lost,
     }
@@ -180,7 +181,7 @@ fn ended(end: &UpdateEnd) -> Progress {
 /// The run is closed: what becomes of an update of which nothing else was said.
 fn last_word(state: &State, id: &str) -> Progress {
     match state.update_stage(id) {
-        UpdateStage::Failed(failure) => Progress::Completed(Box::new(failed(*failure))),
+        UpdateStage::Failed(failure) => Progress::Completed(Arc::new(failed(*failure))),
         _ if state.new_execution_run_id().is_some() => {
             Progress::Failed(error::rejected(execution::workflow::aborted_by_continuing()))
         }

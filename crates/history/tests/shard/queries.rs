@@ -143,3 +143,17 @@ fn reasons_to_refuse() {
         assert_eq!(error, Error::QueryFailed { message: "no such query".into(), failure: Vec::new() });
     });
 }
+
+#[test]
+fn a_large_history_does_not_wait_with_its_query() {
+    World::new().live(async |life| {
+        let client = &life.client;
+        let start =
+            wf::StartWorkflowExecutionRequest { input: payloads(&"x".repeat(40_000)), ..client.start_request("w") };
+        client.start_with(start).await.unwrap();
+        client.complete(&client.poll_workflow(QUEUE).await, vec![]).await.unwrap();
+        life.matching
+            .answer_queries(|_, task| Some(answer(&task.history.unwrap_or_default().events.len().to_string())));
+        assert_eq!(query(client).await.unwrap().query_result, payloads("0"));
+    });
+}

@@ -5,6 +5,9 @@ use std::time::Duration;
 use api::Error;
 use api::internal::UpdateWithStart;
 use api::internal::history_request::Request;
+use futures_util::StreamExt;
+use futures_util::future::OptionFuture;
+use futures_util::stream::FuturesUnordered;
 use prost::{Message, Name};
 use temporalio_protos::temporal::api::common::v1::{Payload, Payloads};
 use temporalio_protos::temporal::api::enums::v1::UpdateWorkflowExecutionLifecycleStage as Stage;
@@ -13,6 +16,7 @@ use temporalio_protos::temporal::api::failure::v1::Failure;
 use temporalio_protos::temporal::api::protocol::v1 as protocol;
 use temporalio_protos::temporal::api::update::v1 as update;
 use temporalio_protos::temporal::api::workflowservice::v1 as wf;
+use tokio::time::{Instant, timeout};
 
 use crate::client::{Client, QUEUE, complete_workflow, execution};
 use crate::world::World;
@@ -264,5 +268,37 @@ fn a_full_cache_forgets_updates_that_no_worker_takes_and_nobody_waits_for() {
             answer(client, &client.poll_workflow(QUEUE).await, vec![accept("u"), respond("u")]).await;
         };
         assert_eq!(tokio::join!(ask(client, "u", Stage::Completed), worker).0.unwrap().outcome, Some(success()));
+    });
+}
+
+/// Room for two. The first callers have waited for the outcome, the others find it in the history.
+#[test]
+fn callers_wait_while_too_many_large_outcomes_are_kept() {
+    let mut world = World::new();
+    world.config.answers_bytes_max = 150_000;
+    world.live(async |life| {
+        let client = &life.client;
+        idle(client).await;
+        let payloads = vec![Payload { data: vec![7; 100_000], ..Default::default() }];
+        let outcome = Some(update::Outcome { value: Some(update::outcome::Value::Success(Payloads { payloads })) });
+        let meta = Some(update::Meta { update_id: "u".into(), ..Default::default() });
+        let completed = message("u", &update::Response { meta, outcome: outcome.clone() });
+        let mut worker =
+            Some(async { answer(client, &client.poll_workflow(QUEUE).await, vec![accept("u"), completed]).await });
+        for _ in 0..2 {
+            let call = |_| client.raw("w", Request::Update(request("u", Stage::Completed)));
+            let mut callers: FuturesUnordered<_> = (0..5).map(call).collect();
+            let (first, _) = tokio::join!(callers.next(), OptionFuture::from(worker.take()));
+            let second = callers.next().await;
+            assert!(timeout(Duration::from_secs(3), callers.next()).await.is_err());
+            drop((first, second));
+            let began = Instant::now();
+            while let Some(response) = callers.next().await {
+                assert!(
+                    wf::UpdateWorkflowExecutionResponse::decode(response.unwrap().body).unwrap().outcome == outcome
+                );
+            }
+            assert!(began.elapsed() < Duration::from_secs(1));
+        }
     });
 }

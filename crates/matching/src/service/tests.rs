@@ -80,6 +80,15 @@ impl Upstream for Shards {
                 let is_away = self.is_away.load(Ordering::Relaxed);
                 return if is_away { Err(Error::DeadlineExceeded) } else { Ok(HistoryResponse::default()) };
             }
+            history_request::Request::GetHistory(asked) => {
+                let execution = asked.execution.unwrap();
+                assert_eq!(request.cell, u32::from(base::cell_of("ns", &execution.workflow_id).index()));
+                self.log.lock().unwrap().push(format!("page {}", execution.run_id));
+                return match self.scripts.lock().unwrap().get_mut(&execution.run_id).and_then(VecDeque::pop_front) {
+                    Some(Script::Fail(error)) => Err(error),
+                    _ => Ok(HistoryResponse { body: queries::page().encode_to_vec().into(), ..Default::default() }),
+                };
+            }
             _ => unreachable!("matching asks for nothing else"),
         };
         self.log.lock().unwrap().push(format!("start {} {line}", task.run_id));

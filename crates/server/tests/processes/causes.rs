@@ -1,23 +1,20 @@
 //! Failures with as many causes as a request can have. They would be too deep for what holds them later, and are shortened.
 
 use prost::{Message, Name};
-use prost_types::{Any, Duration};
+use prost_types::Any;
 use temporalio_protos::temporal::api::command::v1::command::Attributes;
 use temporalio_protos::temporal::api::command::v1::*;
-use temporalio_protos::temporal::api::common::v1::{ActivityType, RetryPolicy, WorkflowExecution, WorkflowType};
-use temporalio_protos::temporal::api::enums::v1::{
-    CommandType, QueryResultType, UpdateWorkflowExecutionLifecycleStage as Stage,
-};
+use temporalio_protos::temporal::api::enums::v1::{CommandType, QueryResultType};
 use temporalio_protos::temporal::api::failure::v1::failure::FailureInfo;
 use temporalio_protos::temporal::api::failure::v1::{ApplicationFailureInfo, Failure};
 use temporalio_protos::temporal::api::protocol::v1 as protocol;
-use temporalio_protos::temporal::api::query::v1::{WorkflowQuery, WorkflowQueryResult};
-use temporalio_protos::temporal::api::taskqueue::v1::TaskQueue;
+use temporalio_protos::temporal::api::query::v1::WorkflowQueryResult;
 use temporalio_protos::temporal::api::update::v1 as update;
 use temporalio_protos::temporal::api::workflowservice::v1::*;
 
 use crate::process::path;
-use crate::start_dev::{Server, start};
+use crate::start_dev::start;
+use crate::workflow::{Workflow, command};
 
 const KEPT: usize = 80;
 const MESSAGE: &str = "one of a chain";
@@ -34,103 +31,10 @@ fn links_in(encoded: &[u8]) -> usize {
     encoded.windows(MESSAGE.len()).filter(|window| *window == MESSAGE.as_bytes()).count()
 }
 
-fn command(command_type: CommandType, attributes: Attributes) -> Command {
-    Command { command_type: command_type.into(), attributes: Some(attributes), ..Default::default() }
-}
-
-/// A workflow whose id and queue have that name.
-#[derive(Clone, Copy)]
-struct Workflow<'a>(&'a Server, &'static str);
-
 impl Workflow<'_> {
-    fn queue(self) -> Option<TaskQueue> {
-        Some(TaskQueue { name: self.1.into(), ..Default::default() })
-    }
-
-    fn execution(self) -> Option<WorkflowExecution> {
-        Some(WorkflowExecution { workflow_id: self.1.into(), ..Default::default() })
-    }
-
-    fn start_request(self, continued_failure: Option<Failure>) -> StartWorkflowExecutionRequest {
-        StartWorkflowExecutionRequest {
-            namespace: "default".into(),
-            workflow_id: self.1.into(),
-            workflow_type: Some(WorkflowType { name: "t".into() }),
-            task_queue: self.queue(),
-            workflow_task_timeout: Some(Duration { seconds: 120, nanos: 0 }),
-            continued_failure,
-            ..Default::default()
-        }
-    }
-
-    async fn start(self, continued_failure: Option<Failure>) -> Vec<u8> {
-        self.0.call::<()>("StartWorkflowExecution", &self.start_request(continued_failure)).await;
-        self.poll().await.task_token
-    }
-
-    /// With the id `a`, and one attempt.
-    fn schedule_activity(self) -> Vec<Command> {
-        let activity = ScheduleActivityTaskCommandAttributes {
-            activity_id: "a".into(),
-            activity_type: Some(ActivityType { name: "a".into() }),
-            task_queue: self.queue(),
-            start_to_close_timeout: Some(Duration { seconds: 600, nanos: 0 }),
-            retry_policy: Some(RetryPolicy { maximum_attempts: 1, ..Default::default() }),
-            ..Default::default()
-        };
-        vec![command(CommandType::ScheduleActivityTask, Attributes::ScheduleActivityTaskCommandAttributes(activity))]
-    }
-
-    async fn poll_activity(self) -> Vec<u8> {
-        let request = PollActivityTaskQueueRequest {
-            namespace: "default".into(),
-            task_queue: self.queue(),
-            ..Default::default()
-        };
-        self.0.call::<PollActivityTaskQueueResponse>("PollActivityTaskQueue", &request).await.task_token
-    }
-
-    /// With the id `u`, until it is completed.
-    fn update_request(self) -> UpdateWorkflowExecutionRequest {
-        let meta = Some(update::Meta { update_id: "u".into(), ..Default::default() });
-        let input = Some(update::Input { name: "n".into(), ..Default::default() });
-        UpdateWorkflowExecutionRequest {
-            namespace: "default".into(),
-            workflow_execution: self.execution(),
-            wait_policy: Some(update::WaitPolicy { lifecycle_stage: Stage::Completed.into() }),
-            request: Some(update::Request { meta, input, ..Default::default() }),
-            ..Default::default()
-        }
-    }
-
-    fn query_request(self) -> QueryWorkflowRequest {
-        let query = Some(WorkflowQuery { query_type: "q".into(), ..Default::default() });
-        QueryWorkflowRequest { namespace: "default".into(), execution: self.execution(), query, ..Default::default() }
-    }
-
-    async fn poll(self) -> PollWorkflowTaskQueueResponse {
-        let request = PollWorkflowTaskQueueRequest {
-            namespace: "default".into(),
-            task_queue: self.queue(),
-            ..Default::default()
-        };
-        self.0.call("PollWorkflowTaskQueue", &request).await
-    }
-
-    async fn complete(self, task_token: Vec<u8>, commands: Vec<Command>, messages: Vec<protocol::Message>) {
-        let request = RespondWorkflowTaskCompletedRequest { task_token, commands, messages, ..Default::default() };
-        self.0.call("RespondWorkflowTaskCompleted", &request).await
-    }
-
     /// In the history of its last run.
     async fn links(self) -> usize {
-        let request = GetWorkflowExecutionHistoryRequest {
-            namespace: "default".into(),
-            execution: self.execution(),
-            ..Default::default()
-        };
-        let page: GetWorkflowExecutionHistoryResponse = self.0.call("GetWorkflowExecutionHistory", &request).await;
-        links_in(&page.encode_to_vec())
+        links_in(&self.page(Vec::new()).await.encode_to_vec())
     }
 }
 

@@ -1,5 +1,11 @@
 //! Queries on their way to a worker and back.
 
+use temporalio_protos::temporal::api::common::v1::WorkflowExecution;
+use temporalio_protos::temporal::api::history::v1::{History, HistoryEvent};
+use temporalio_protos::temporal::api::workflowservice::v1::{
+    GetWorkflowExecutionHistoryRequest, GetWorkflowExecutionHistoryResponse,
+};
+
 use super::*;
 
 pub(super) fn query() -> Request {
@@ -7,7 +13,54 @@ pub(super) fn query() -> Request {
     Request::DispatchQuery(DispatchQuery {
         task: task.encode_to_vec().into(),
         timeout: Some(prost_types::Duration { seconds: 10, nanos: 0 }),
+        first_page: None,
     })
+}
+
+pub(super) fn page() -> GetWorkflowExecutionHistoryResponse {
+    let events = [1, 2].map(|event_id| HistoryEvent { event_id, ..Default::default() }).into();
+    GetWorkflowExecutionHistoryResponse {
+        history: Some(History { events }),
+        next_page_token: b"more".into(),
+        ..Default::default()
+    }
+}
+
+/// Of the run `r`, whose shard fails once.
+fn without_history(bed: &Bed, error: Error) -> Request {
+    bed.shards.scripts.lock().unwrap().insert("r".into(), [Script::Fail(error)].into());
+    let Request::DispatchQuery(query) = query() else { unreachable!("it is made as one") };
+    let execution = Some(WorkflowExecution { workflow_id: "w".into(), run_id: "r".into() });
+    let first_page = Some(Box::new(GetWorkflowExecutionHistoryRequest { execution, ..Default::default() }));
+    Request::DispatchQuery(DispatchQuery { first_page, ..query })
+}
+
+#[tokio::test(start_paused = true)]
+async fn its_history_is_read_when_a_worker_is_there_and_again_after_a_mishap() {
+    with_service(|bed| async move {
+        let mut asked = pin!(bed.call(key(WF, false), without_history(&bed, Error::NotLeader { hint: None })));
+        assert!(futures_util::poll!(&mut asked).is_pending());
+        settle().await;
+        assert!(bed.shards.log.lock().unwrap().is_empty());
+        let body = bed.poll(WF, false, "a").await.await.unwrap().unwrap();
+        let given = PollWorkflowTaskQueueResponse::decode(body).unwrap();
+        assert_eq!((given.attempt, given.history, given.next_page_token), (5, page().history, page().next_page_token));
+        assert_eq!(QueryTaskToken::decode(given.task_token.as_slice()).unwrap().node_id, 7);
+        assert_eq!(*bed.shards.log.lock().unwrap(), ["page r", "page r"]);
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn who_asked_is_told_if_the_history_is_gone_and_the_worker_polls_on() {
+    with_service(|bed| async move {
+        let (poll, gone) = (bed.poll(WF, false, "a").await, Error::NotFound("deleted".into()));
+        assert_eq!(bed.call(key(WF, false), without_history(&bed, gone.clone())).await, Err(gone));
+        settle().await;
+        let state = bed.handle.lock();
+        assert_eq!((state.queries.len(), state.tasks, poll.is_finished()), (0, 0, false));
+    })
+    .await;
 }
 
 #[tokio::test(start_paused = true)]
