@@ -289,6 +289,7 @@ pub async fn start(options: Options, seams: Seams) -> anyhow::Result<Running> {
     let matching = service.handle();
     router.serve_matching(Arc::new(matching.clone()));
     tasks.spawn(service.run(stop.child_token()));
+    let answers_bytes_max = options.history.answers_bytes_max;
     let history = history::Service::new(
         history::Config { archives: archives.clone(), ..options.history },
         node.hosted(),
@@ -301,7 +302,7 @@ pub async fn start(options: Options, seams: Seams) -> anyhow::Result<Running> {
     router.serve_history(Arc::new(history.handle()));
     tasks.spawn(history.run(stop.child_token()));
     let lists = visibility::Service::new(rows, index.clone(), Some(router.clone())).with_archives(archives.clone());
-    router.serve_visibility(Arc::new(lists));
+    router.serve_visibility(Arc::new(lists.with_room(answers_bytes_max)));
     tasks.spawn(index.clone().run(stop.child_token()));
     let backend = frontend::ClusterBackend::new(router, node.namespaces(), archives);
     let frontend = frontend::Service::new(options.frontend, Arc::new(backend), clock, entropy);

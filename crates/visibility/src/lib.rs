@@ -17,6 +17,7 @@ mod value;
 
 mod archived;
 mod index;
+mod room;
 mod rows;
 mod service;
 mod share;

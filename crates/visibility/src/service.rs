@@ -5,6 +5,7 @@
 //!              └─▶ share: from the index; while that is being built, from every row
 //! ```
 
+use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,6 +15,7 @@ use api::internal::{Cells, ListExecutions, VisibilityRequest, VisibilityResponse
 use archive::Archives;
 use async_trait::async_trait;
 use base::{AttributeType, CELLS, CellRange, CustomAttributes, ShardId, cell_of};
+use bytes::Bytes;
 use cluster::{Router, VisibilityService};
 use futures_util::future::{try_join, try_join_all};
 use prost::Message;
@@ -22,15 +24,16 @@ use temporalio_protos::temporal::api::workflow::v1::WorkflowExecutionInfo;
 use temporalio_protos::temporal::api::workflowservice::v1::{
     CountWorkflowExecutionsResponse, ListWorkflowExecutionsResponse, count_workflow_executions_response,
 };
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::archived;
 use crate::document::Document;
 use crate::index::{Found, Index, ShelfError, View};
 use crate::list::{BadToken, Counts, Place, Ranking};
 use crate::query::Query;
+use crate::room::Room;
 use crate::rows::{Rows, Run};
-use crate::share::{Share, bytes_of};
+use crate::share::{Bounds, Share, bytes_of};
 use crate::turn::{Turn, until};
 
 /// Before others are asked in the place of a node that is lost.
@@ -44,6 +47,7 @@ pub struct Service {
     /// None: there is only what is here.
     router: Option<Router>,
     archives: Archives,
+    room: Room,
 }
 
 /// A request, understood.
@@ -53,20 +57,47 @@ struct Asked {
     query: Arc<Query>,
     ask: Ask,
     cells: Vec<CellRange>,
-    may_cut: bool,
+    bounds: Bounds,
     deadline: Instant,
 }
 
 impl Service {
     #[must_use]
     pub fn new(rows: Arc<dyn Rows>, index: Index, router: Option<Router>) -> Self {
-        Self { rows, index, router, archives: Archives::default() }
+        Self { rows, index, router, archives: Archives::default(), room: Room::new(usize::MAX) }
     }
 
     /// Lists what is in these, too.
     #[must_use]
     pub fn with_archives(self, archives: Archives) -> Self {
         Self { archives, ..self }
+    }
+
+    /// Large pages wait while others with so many bytes have not left the node. Without this none does.
+    #[must_use]
+    pub fn with_room(self, bytes_max: usize) -> Self {
+        Self { room: Room::new(bytes_max), ..self }
+    }
+
+    /// The public response to a list, see [`crate::room`].
+    async fn page(
+        &self,
+        asked: &Asked,
+        request: &VisibilityRequest,
+        custom: &CustomAttributes,
+    ) -> Result<Bytes, Error> {
+        let claim = self.room.claim();
+        if !claim.is_granted() {
+            let bounds = Bounds { unwanted_bytes_min: NonZeroU64::new(self.room.large_bytes_min()), ..asked.bounds };
+            let shares = self.shares(&Asked { bounds, ..asked.clone() }, request).await?;
+            if !shares.iter().any(|share| share.is_unwanted) {
+                return Ok(asked.response(shares, custom)?.into());
+            }
+            drop(shares);
+            timeout_at(asked.deadline, claim.decided()).await.map_err(|_| Error::DeadlineExceeded)?;
+        }
+        let page = asked.response(self.shares(asked, request).await?, custom)?;
+        Ok(self.room.holding(page.into(), claim))
     }
 
     /// The shares of all leaders. When one is lost on the way, its successor answers.
@@ -165,7 +196,7 @@ impl Service {
             let info = self.rows.get(&Run { namespace_id: asked.namespace_id.clone(), workflow_id, run_id })?;
             Ok((place, info.map(|info| Document { info })))
         });
-        let mut share = Share::listed(listed, asked.may_cut)?;
+        let mut share = Share::listed(listed, asked.bounds)?;
         // They may have changed a moment ago.
         share.narrow(&asked.query.filter, turn).await;
         Ok(share)
@@ -181,7 +212,7 @@ impl Service {
         let mut page = asked.page(list)?;
         self.each_matching(asked, turn, |document| page.put(Place::of(&document, &asked.query), || Some(document)))
             .await?;
-        Share::listed(page.first().into_iter().map(Ok), asked.may_cut)
+        Share::listed(page.first().into_iter().map(Ok), asked.bounds)
     }
 
     /// Looks at every row of the namespace.
@@ -218,7 +249,8 @@ impl Asked {
     /// The same, put to another node.
     fn request(&self, whole: &VisibilityRequest) -> VisibilityRequest {
         let cells = self.cells.iter().map(|cells| Cells { start: cells.start.into(), end: cells.end.into() });
-        VisibilityRequest { cells: cells.collect(), may_cut: true, ..whole.clone() }
+        let unwanted_bytes_min = self.bounds.unwanted_bytes_min.map_or(0, NonZeroU64::get);
+        VisibilityRequest { cells: cells.collect(), may_cut: true, unwanted_bytes_min, ..whole.clone() }
     }
 
     fn page<T>(&self, list: &ListExecutions) -> Result<Ranking<'_, T>, Error> {
@@ -277,12 +309,18 @@ impl VisibilityService for Service {
         }
         let is_whole = request.cells.is_empty();
         let cells = if is_whole { vec![CellRange { start: 0, end: CELLS }] } else { ranges(&request.cells) };
-        let may_cut = is_whole || request.may_cut;
+        let bounds = if is_whole {
+            Bounds { may_cut: true, unwanted_bytes_min: None }
+        } else {
+            Bounds { may_cut: request.may_cut, unwanted_bytes_min: NonZeroU64::new(request.unwanted_bytes_min) }
+        };
         let query = Arc::new(query);
-        let asked = Asked { namespace_id: request.namespace_id.clone(), query, ask, cells, may_cut, deadline };
+        let asked = Asked { namespace_id: request.namespace_id.clone(), query, ask, cells, bounds, deadline };
         if is_whole {
-            let shares = self.shares(&asked, &request).await?;
-            let body = asked.response(shares, &custom)?.into();
+            let body = match asked.ask {
+                Ask::List(_) => self.page(&asked, &request, &custom).await?,
+                _ => asked.response(self.shares(&asked, &request).await?, &custom)?.into(),
+            };
             return Ok(VisibilityResponse { body, ..VisibilityResponse::default() });
         }
         let share = self.share(&asked).await?.encode();
@@ -327,7 +365,7 @@ mod tests {
 
     fn asked(list: &ListExecutions) -> Asked {
         let (query, ask, deadline) = (Arc::new(Query::all()), Ask::List(list.clone()), Instant::now());
-        Asked { namespace_id: String::new(), query, ask, cells: Vec::new(), may_cut: true, deadline }
+        Asked { namespace_id: String::new(), query, ask, cells: Vec::new(), bounds: Bounds::default(), deadline }
     }
 
     fn response(asked: &Asked, shares: Vec<Share>) -> ListWorkflowExecutionsResponse {
@@ -337,7 +375,7 @@ mod tests {
 
     /// The pages of a list, by the numbers of their executions. `nodes` says who has which, and its size in eighths of a page.
     fn pages(nodes: &[&[(i64, usize)]], page_size: u32, may_cut: bool) -> Vec<Vec<i64>> {
-        let (mut pages, mut next_page_token) = (Vec::new(), bytes::Bytes::new());
+        let (mut pages, mut next_page_token) = (Vec::new(), Bytes::new());
         loop {
             let list = ListExecutions { page_size, next_page_token };
             let asked = asked(&list);
@@ -354,7 +392,8 @@ mod tests {
                     let document = Document { info };
                     page.put(Place::of(&document, &asked.query), || Some(document));
                 }
-                let share = Share::listed(page.first().into_iter().map(Ok), may_cut).expect("nothing is read");
+                let share = Share::listed(page.first().into_iter().map(Ok), Bounds { may_cut, ..Bounds::default() })
+                    .expect("nothing is read");
                 Share::decode(share.encode(), &asked.query).expect("a share")
             };
             let page = response(&asked, nodes.iter().map(share).collect());

@@ -1,5 +1,7 @@
 //! One node's share of an answer, as it travels between nodes.
 
+use std::num::NonZeroU64;
+
 use api::Error;
 use api::internal::{CountedGroup, ListedExecution, VisibilityShare, counted_group};
 use prost::Message;
@@ -13,6 +15,15 @@ use crate::turn::Turn;
 
 type Listed = (Place, Option<Document>);
 
+/// How large a share of a list may be.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Bounds {
+    /// No more are taken than the bytes of a page need.
+    pub(crate) may_cut: bool,
+    /// Nothing is, if it comes to so many.
+    pub(crate) unwanted_bytes_min: Option<NonZeroU64>,
+}
+
 /// See the module.
 #[derive(Debug, Default)]
 pub(crate) struct Share {
@@ -21,6 +32,8 @@ pub(crate) struct Share {
     pub(crate) listed: Vec<Listed>,
     /// They are fewer, for their bytes.
     pub(crate) is_cut: bool,
+    /// There are none, for the same reason.
+    pub(crate) is_unwanted: bool,
     pub(crate) count: i64,
     pub(crate) groups: Vec<(Group, i64)>,
 }
@@ -30,16 +43,18 @@ impl Share {
         Self { count: counts.total, groups: counts.into_groups(), ..Self::default() }
     }
 
-    /// If it `may_cut`, no more are taken than the bytes of a page need.
     pub(crate) fn listed(
         mut first: impl ExactSizeIterator<Item = Result<Listed, Error>>,
-        may_cut: bool,
+        Bounds { may_cut, unwanted_bytes_min }: Bounds,
     ) -> Result<Self, Error> {
         let (mut listed, mut bytes) = (Vec::new(), 0);
         while (bytes < PAGE_BYTES_MAX || !may_cut)
             && let Some((place, document)) = first.next().transpose()?
         {
             bytes += bytes_of(document.as_ref());
+            if unwanted_bytes_min.is_some_and(|min| bytes as u64 >= min.get()) {
+                return Ok(Self { is_unwanted: true, ..Self::default() });
+            }
             listed.push((place, document));
         }
         Ok(Self { listed, is_cut: first.len() > 0, ..Self::default() })
@@ -71,6 +86,7 @@ impl Share {
             count: self.count,
             groups: groups.collect(),
             is_cut: self.is_cut,
+            is_unwanted: self.is_unwanted,
         }
     }
 
@@ -91,6 +107,7 @@ impl Share {
         Ok(Self {
             listed: listed.collect::<Result<_, Error>>()?,
             is_cut: share.is_cut,
+            is_unwanted: share.is_unwanted,
             count: share.count,
             groups: groups.collect(),
         })

@@ -2,6 +2,7 @@
 //! index. Both get the same requests and must give the same bytes.
 
 mod narrow;
+mod room;
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -226,6 +227,7 @@ impl Dice {
             ask: Some(ask),
             cells,
             may_cut: true,
+            unwanted_bytes_min: 0,
         }
     }
 }

@@ -1,0 +1,38 @@
+//! Lists with large pages, while others have not left the node.
+
+use std::pin::pin;
+
+use tokio::time::timeout;
+
+use super::*;
+
+#[tokio::test(start_paused = true)]
+async fn a_large_page_waits_for_room_and_a_small_one_does_not() {
+    let small = Small::new();
+    let memo =
+        Some(Memo { fields: [("note".to_owned(), Payload { data: vec![0; 600_000], ..Payload::default() })].into() });
+    let mut batch = Batch::default();
+    for (namespace_id, run_id) in [("one", "a"), ("one", "b"), ("other", "c")] {
+        let run = Run { namespace_id: namespace_id.to_owned(), workflow_id: "w".to_owned(), run_id: run_id.to_owned() };
+        let execution = Some(WorkflowExecution { workflow_id: run.workflow_id.clone(), run_id: run.run_id.clone() });
+        let info = WorkflowExecutionInfo { execution, memo: memo.clone(), ..Default::default() };
+        batch.put(small.rows.key(&run), info.encode_to_vec());
+    }
+    IndexedKv::new(Arc::clone(&small.rows.kv) as _, small.index.clone()).write(batch).expect("memory takes it");
+    // For one.
+    let service = Service::new(Arc::clone(&small.rows) as _, small.index.clone(), None).with_room(2 << 20);
+    let list = async |namespace_id: &str| {
+        let ask = Some(Ask::List(ListExecutions { page_size: 10, ..Default::default() }));
+        let request = VisibilityRequest { namespace_id: namespace_id.to_owned(), ask, ..Default::default() };
+        service.call(request, Instant::now() + Duration::from_secs(600)).await.expect("a page").body
+    };
+    let began = Instant::now();
+    let (other, first) = (list("other").await, list("one").await);
+    assert_eq!(began.elapsed(), Duration::ZERO, "a small page keeps no room");
+    let (copy, mut second) = (first.to_vec(), pin!(list("one")));
+    assert!(timeout(Duration::from_secs(3), &mut second).await.is_err());
+    assert!(list("other").await == other);
+    drop(first);
+    assert!(second.await == copy);
+    assert_eq!(began.elapsed().as_secs(), 3);
+}
