@@ -43,6 +43,8 @@ pub(crate) enum Part {
     Queues,
     /// Thousands of connections or large messages at once.
     Crowds,
+    /// Very many queries, updates and lists that wait, each for something large.
+    Callers,
     /// Long or large histories, read from either end.
     Pages,
     /// A reset to the first of many runs, beside other calls.
@@ -53,6 +55,8 @@ pub(crate) enum Part {
     Payloads,
     /// What large inputs cost merges, a new leader, and calls beside the workers that take them.
     Neighbours,
+    /// What large workflows that stay cost small ones that come and go.
+    Ballast,
     /// Three nodes whose disks are slow, or of which one hangs.
     Disks,
     /// Three nodes that are far apart, on thin lines, or short of CPU.
@@ -105,11 +109,13 @@ pub(crate) fn bench(parts: &[Part], pairs: u32, binary: Option<PathBuf>) -> Resu
             Part::Backlog => ("aging.py", Some("backlog".into())),
             Part::Queues => ("queues.py", None),
             Part::Crowds => ("crowds.py", None),
+            Part::Callers => ("callers.py", None),
             Part::Pages => ("pages.py", None),
             Part::Chains => ("chains.py", None),
             Part::Searches => ("searches.py", None),
             Part::Payloads => ("payloads.py", None),
             Part::Neighbours => ("neighbours.py", None),
+            Part::Ballast => ("ballast.py", None),
             Part::Disks => {
                 shell::need("cc", "--version", &["gcc", "libc6-dev"])?;
                 ("disks.py", None)
@@ -121,7 +127,7 @@ pub(crate) fn bench(parts: &[Part], pairs: u32, binary: Option<PathBuf>) -> Resu
             }
             Part::Open => ("aging.py", Some("open".into())),
         };
-        let needs_sdk = matches!(part, Part::Chains | Part::Searches);
+        let needs_sdk = matches!(part, Part::Callers | Part::Chains | Part::Searches);
         let mut python = Command::new(if needs_sdk { e2e::python_environment()? } else { "python3".into() });
         python.arg(shell::root().join("e2e/python").join(script)).arg(&binary).arg(pairs.to_string()).args(argument);
         shell::run(python.current_dir(&charts))?;
