@@ -387,10 +387,20 @@ fn start_request(ask: &Poll, start: &Start, namespace: &str) -> Box<HistoryReque
             poll: Some(Box::new((**poll).clone())),
         }),
     };
+    to_shard(&start.task.namespace_id, namespace, &start.task.workflow_id, request)
+}
+
+/// For the shard that has the workflow.
+pub(crate) fn to_shard(
+    namespace_id: &str,
+    namespace: &str,
+    workflow_id: &str,
+    request: history_request::Request,
+) -> Box<HistoryRequest> {
     Box::new(HistoryRequest {
-        namespace_id: start.task.namespace_id.clone(),
+        namespace_id: namespace_id.to_owned(),
         namespace: namespace.to_owned(),
-        cell: cell_of(&start.task.namespace_id, &start.task.workflow_id).index().into(),
+        cell: cell_of(namespace_id, workflow_id).index().into(),
         request: Some(request),
         ..HistoryRequest::default()
     })

@@ -8,18 +8,18 @@ use std::time::Duration;
 
 use api::Error;
 use api::internal::history_request::Request;
-use api::internal::{DispatchQuery, DispatchQueryResponse, HistoryRequest, QueryTaskToken, RespondQuery};
-use base::cell_of;
+use api::internal::{DispatchQuery, DispatchQueryResponse, QueryTaskToken, RespondQuery};
 use bytes::Bytes;
 use prost::Message;
 use temporalio_protos::temporal::api::workflowservice::v1::GetWorkflowExecutionHistoryRequest;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
+use tracing::debug;
 
 use crate::Handle;
 use crate::key::Key;
 use crate::matcher::{Input, Place, Rank, Task};
-use crate::poll::{Started, is_passing};
+use crate::poll::{Started, is_passing, to_shard};
 use crate::state::{QueryEnd, TaskKey, Work, exhausted};
 
 /// How long a query waits when its caller does not say.
@@ -135,7 +135,10 @@ impl Handle {
         };
         let Page { history, next_page_token } = match page {
             Ok(page) => page,
-            Err(error) if is_passing(&error) => return Started::Failed(self.inner.config.start_retry),
+            Err(error) if is_passing(&error) => {
+                debug!(%error, "the history of a query could not be read; it rests");
+                return Started::Failed(self.inner.config.start_retry);
+            }
             Err(error) => {
                 if let Some(waiting) = self.lock().queries.remove(&id) {
                     // A caller that gave up in this moment needs no answer.
@@ -164,13 +167,7 @@ impl Handle {
         deadline: Instant,
     ) -> Result<Page, Error> {
         let workflow_id = request.execution.as_ref().map_or("", |execution| &execution.workflow_id);
-        let request = Box::new(HistoryRequest {
-            namespace_id: key.namespace_id.clone(),
-            namespace: namespace.to_owned(),
-            cell: cell_of(&key.namespace_id, workflow_id).index().into(),
-            request: Some(Request::GetHistory(request.clone())),
-            ..HistoryRequest::default()
-        });
+        let request = to_shard(&key.namespace_id, namespace, workflow_id, Request::GetHistory(request.clone()));
         let page = self.ask_for_poll(request, deadline).await?.body;
         Page::decode(page).map_err(|error| Error::Internal(format!("a page of history: {error}")))
     }
