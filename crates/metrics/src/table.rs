@@ -172,6 +172,8 @@ table! {
         STORE_LOG_WRITTEN_BYTES: Counter = "perpetuo_store_log_written_bytes" [];
         /// What the data takes on the disk, by directory.
         STORE_BYTES: Gauge = "perpetuo_store_bytes" [directory];
+        /// What the files of the state have that was deleted or overwritten, and goes when they are cleaned. An estimate, as of the last checkpoint.
+        STORE_GARBAGE_BYTES: Gauge = "perpetuo_store_garbage_bytes" [];
         /// What the index of executions takes of the state, before the store compresses it.
         VISIBILITY_INDEX_BYTES: Gauge = "perpetuo_visibility_index_bytes" [];
         /// Room that is left on the file system of a directory.

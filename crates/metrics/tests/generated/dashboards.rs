@@ -324,6 +324,7 @@ fn room() -> Vec<Panel> {
             "",
             &[
                 ("{{instance}} {{directory}}", "perpetuo_store_bytes{job=~\"$job\"}"),
+                ("{{instance}} garbage", "perpetuo_store_garbage_bytes{job=~\"$job\"}"),
                 ("{{instance}} index of executions", "perpetuo_visibility_index_bytes{job=~\"$job\"}"),
             ],
         ),

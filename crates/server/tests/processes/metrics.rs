@@ -30,7 +30,8 @@ use crate::process;
 use crate::start_dev::{Server, start};
 
 /// What only a cluster, certificates or trouble can move; `e2e/python/ops/monitoring.py` has those. Archives are in
-/// `e2e/python/archive.py`, stalls in `e2e/python/ops/stalled.py`, cold reads in `crates/storage/tests/suite/disk.rs`.
+/// `e2e/python/archive.py`, stalls in `e2e/python/ops/stalled.py`, cold reads in `crates/storage/tests/suite/disk.rs`,
+/// garbage in `crates/server/tests/disk/small.rs`.
 const ELSEWHERE: &[&str] = &[
     "archiver_archive_target_latency",
     "cache_miss",
@@ -46,6 +47,7 @@ const ELSEWHERE: &[&str] = &[
     "perpetuo_shards_unavailable",
     "perpetuo_shards_under_replicated",
     "perpetuo_store_cold_read_seconds",
+    "perpetuo_store_garbage_bytes",
     "persistence_errors",
     "service_errors_resource_exhausted",
     "shard_closed_count",

@@ -24,6 +24,7 @@ mod page;
 mod prefetch;
 mod prefix;
 mod rows;
+mod survey;
 
 use std::io;
 use std::ops::Bound;
@@ -36,13 +37,14 @@ use std::thread::{self, JoinHandle};
 
 use bytes::Bytes;
 
-use self::compaction::Setback;
-use self::file::{BlockCache, BlockWeight, MeanRow, SortedFile, Writer, file_name};
+use self::file::{BlockCache, BlockWeight, SortedFile, Writer, file_name};
 use self::filter::KeyHash;
-use self::garbage::Hidden;
+use self::garbage::{Hidden, Newer, Older};
 use self::layer::{Found, Layer, Merge, Value, Way, join_ranges};
 use self::manifest::Manifest;
 use self::memtable::Memtable;
+use self::merging::Merging;
+use self::prefetch::prefetch;
 pub use self::prefix::PrefixExtractor;
 use super::{Ahead, Batch, Kv, KvError, KvSnapshot, Op, Pairs, Scan};
 use crate::disk::{Disk, blocking};
@@ -86,7 +88,7 @@ struct Shared {
     cache: Arc<BlockCache>,
     state: RwLock<State>,
     flushing: Mutex<()>,
-    merging: Mutex<Option<Setback>>,
+    merging: Mutex<Merging>,
     files: Mutex<Files>,
     failure: OnceLock<KvError>,
     is_closing: AtomicBool,
@@ -153,8 +155,10 @@ impl Kv for LsmKv {
             if let Some((_, value)) = state.active.rows().get(key) {
                 return Ok(value.map(Bytes::copy_from_slice));
             }
+            let hash = KeyHash::of(key);
+            prefetch(state.version.files.iter().map(|file| file.touch_key(hash)));
             // In this order: most keys that are asked for are new, and retention leaves a deleted range for each run.
-            if !state.version.may_hold(key, KeyHash::of(key)) || state.active.hides(key) {
+            if !state.version.may_hold(key, hash) || state.active.hides(key) {
                 return Ok(None);
             }
             Arc::clone(&state.version)
@@ -384,7 +388,10 @@ impl Version {
     }
 
     fn files_with(&self, prefix: Option<KeyHash>) -> impl Iterator<Item = &SortedFile> {
-        self.files.iter().map(Arc::as_ref).filter(move |file| file.may_have(prefix))
+        if let Some(prefix) = prefix {
+            prefetch(self.files.iter().map(|file| file.touch_prefix(prefix)));
+        }
+        self.files.iter().map(Arc::as_ref).filter(move |file| file.may_matter_to(prefix))
     }
 }
 
@@ -413,13 +420,13 @@ impl Shared {
         let blocks = config.cache_bytes as usize / block::BLOCK_BYTES;
         let cache = Arc::new(BlockCache::with_weighter(blocks, config.cache_bytes, BlockWeight));
         let mut files = Vec::new();
-        for &number in numbers.iter().rev() {
-            let file = SortedFile::open(&*disk, number, Arc::clone(&cache), config.prefixes, MeanRow::of(&files));
+        for &number in &numbers {
+            let file = SortedFile::open(&*disk, number, Arc::clone(&cache), config.prefixes);
             let file = file.map_err(|error| match error.kind() {
                 io::ErrorKind::NotFound => KvError::Damaged("a file that its manifest names is missing".into()),
                 _ => failed(&error),
             })?;
-            files.insert(0, Arc::new(file));
+            files.push(Arc::new(file));
         }
         let last_number = names.iter().filter_map(number_of).max().unwrap_or(0);
         let version = Arc::new(Version { sealed: Vec::new(), files, prefixes: config.prefixes });
@@ -429,7 +436,7 @@ impl Shared {
             cache,
             state: RwLock::new(State { active: Memtable::default(), version }),
             flushing: Mutex::new(()),
-            merging: Mutex::new(None),
+            merging: Mutex::new(Merging::new(config.prefixes)),
             files: Mutex::new(Files { manifest, last_number }),
             failure: OnceLock::new(),
             is_closing: AtomicBool::new(false),
@@ -478,17 +485,19 @@ impl Shared {
         if layers.is_empty() {
             return Ok(());
         }
-        let file = self.write_file(&layers, &version.files, &mut || Ok(()))?;
+        let extractor = self.config.prefixes;
+        let older = Older { files: &version.files, extractor, may_read: false };
+        let file = self.write_file(Newer::new(&[], extractor), &layers, older, &mut || Ok(()))?;
         tracing::debug!(written = ?file.as_ref().map(|file| file.facts), "flushed rows of the state");
         self.change_files(layers.len(), |files| drop(files.splice(0..0, file)))
     }
 
-    /// Writes what the layers say. What hides nothing in `older` files is left out. `look_up` is called now and
-    /// then, and its error ends the work.
+    /// Writes what the layers say, without their [`garbage`]. `look_up` is called now and then, and its error ends the work.
     fn write_file(
         &self,
+        mut newer: Newer<'_>,
         layers: &[Layer<'_>],
-        older: &[Arc<SortedFile>],
+        older: Older<'_>,
         look_up: &mut dyn FnMut() -> io::Result<()>,
     ) -> io::Result<Option<Arc<SortedFile>>> {
         let number = {
@@ -502,7 +511,7 @@ impl Shared {
         let mut write = || {
             let mut writer = Writer::create(&*self.disk, number, rows_max, extractor, prefixes_max)?;
             let mut merge = Merge::new(layers.iter().copied(), (Bound::Unbounded, Bound::Unbounded), Way::Bulk)?;
-            let (mut hidden, mut bytes) = (Hidden::new(older, extractor, number, rows_max), 0);
+            let mut bytes = 0;
             while merge.advance()? {
                 let Some((key, value)) = merge.row() else { break };
                 bytes += key.len() + value.bytes();
@@ -511,19 +520,21 @@ impl Shared {
                     look_up()?;
                 }
                 let hash = KeyHash::of(key);
-                if matches!(value, Value::Deleted) && !older.iter().any(|file| file.may_hold(hash)) {
+                if matches!(value, Value::Deleted) && !older.may_hold(hash) {
                     continue;
                 }
-                hidden.add_row(key, hash);
-                writer.add(key, hash, value)?;
+                match newer.hide(key, hash)? {
+                    Hidden::No => writer.add(key, hash, value)?,
+                    Hidden::ByRow => {}
+                    Hidden::Within(span) => merge.pass(span)?,
+                }
             }
-            if !older.is_empty() {
+            if !older.files.is_empty() {
                 join_ranges(layers.iter().copied(), |start, end| {
-                    hidden.add_range(start, end);
-                    writer.add_range(start, end)
+                    if older.may_hold_between(start, end)? { writer.add_range(start, end) } else { Ok(()) }
                 })?;
             }
-            writer.finish(Arc::clone(&self.cache), hidden.bytes(), MeanRow::of(older))
+            writer.finish(Arc::clone(&self.cache))
         };
         let written = write();
         if !matches!(written, Ok(Some(_)))
@@ -613,7 +624,8 @@ mod tests {
     }
 
     fn garbage(kv: &LsmKv) -> u64 {
-        kv.shared.read().version.files.iter().map(|file| file.facts.garbage).sum()
+        let files = kv.shared.read().version.files.clone();
+        lock(&kv.shared.merging).survey.sizes(&files).iter().map(|file| file.garbage).sum()
     }
 
     #[test]

@@ -37,19 +37,37 @@ fn rows(kv: &LsmKv) -> usize {
 }
 
 #[test]
-fn a_merge_that_does_not_fit_leaves_room_and_holds_up_no_other() {
+fn a_merge_that_does_not_fit_is_not_begun_and_holds_up_no_other() {
     let disk = MemoryDisk::new();
     let (kv, removed) = filled(&disk, None);
     disk.set_capacity(Some(disk.used() + 12 * MB));
     flush(&kv, |batch| batch.delete_range(vec![0], vec![100]));
     (0..20).for_each(|row| flush(&kv, |batch| batch.put(vec![200, row], "small")));
-    let given_up: Vec<_> = removed.try_iter().filter(|file| file.bytes > MB).map(|file| file.free.unwrap()).collect();
-    assert!(matches!(given_up[..], [free] if free > MB), "free when it was given up: {given_up:?}");
+    assert!(removed.try_iter().all(|file| file.bytes < MB));
     assert_eq!(disk.list().unwrap().iter().filter(|name| name.ends_with(".sst")).count(), 8);
     // What is left then does fit.
     flush(&kv, |batch| batch.delete_range(vec![100], vec![140]));
     disk.sync_dir().unwrap();
     assert_eq!((disk.used() / MB, rows(&kv)), (5, 80 + 20));
+}
+
+#[test]
+fn one_whose_room_is_taken_meanwhile_leaves_some() {
+    let disk = MemoryDisk::new();
+    let ((begins, begun), (go_on, waits)) = (channel(), channel());
+    let (kv, removed) = filled(&disk, Some((begins, waits)));
+    let used = disk.used();
+    disk.set_capacity(Some(used + 24 * MB));
+    flush(&kv, |batch| batch.delete_range(vec![0], vec![100]));
+    begun.recv().unwrap();
+    disk.set_capacity(Some(used + 12 * MB));
+    go_on.send(()).unwrap();
+    let Removal { bytes, free } = removed.recv().unwrap();
+    assert!(bytes < 12 * MB && free > Some(MB), "given up with {bytes}, when {free:?} were free");
+    assert_eq!(rows(&kv), 240);
+    flush(&kv, |batch| batch.delete_range(vec![100], vec![140]));
+    assert!(removed.iter().any(|file| file.bytes > 40 * MB));
+    assert_eq!(rows(&kv), 80);
 }
 
 #[test]
@@ -62,7 +80,7 @@ fn new_files_are_merged_while_a_long_merge_goes_on() {
     // They hide rows that the long one has yet to write.
     (152..160).for_each(|owner| flush(&kv, |batch| batch.delete(vec![owner, 0])));
     go_on.send(()).unwrap();
-    assert_eq!(removed.iter().position(|file| file.bytes > MB), Some(8 + 1));
+    assert_eq!(removed.iter().position(|file| file.bytes > MB), Some(8));
     assert_eq!(rows(&kv), 240 - 8);
     drop(kv);
     assert_eq!(rows(&LsmKv::open(Arc::new(disk), LsmConfig::default()).unwrap()), 240 - 8);

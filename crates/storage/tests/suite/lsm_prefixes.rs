@@ -30,7 +30,7 @@ fn flush(kv: &LsmKv, fill: impl FnOnce(&mut Batch)) {
     kv.checkpoint().unwrap();
 }
 
-/// Each owner has three rows in one of the files; each file deletes those of an owner that has none.
+/// Each owner has three rows in one of the files; each file deletes the one row of a further owner, which is in the first.
 fn filled(prefixes: PrefixExtractor) -> MemoryDisk {
     let disk = MemoryDisk::new();
     let kv = open(&disk, prefixes);
@@ -38,6 +38,9 @@ fn filled(prefixes: PrefixExtractor) -> MemoryDisk {
         flush(&kv, |batch| {
             for owner in (file..OWNERS).step_by(FILES.into()) {
                 (0..3).for_each(|row| batch.put(vec![b'r', owner, row], "value"));
+            }
+            if file == 0 {
+                (0..FILES).for_each(|file| batch.put(vec![b'r', OWNERS + 2 * file, 9], "value"));
             }
             batch.delete_range(vec![b'r', OWNERS + 2 * file], vec![b'r', OWNERS + 2 * file + 1]);
         });

@@ -7,6 +7,7 @@ mod disk;
 mod engines;
 mod kv_conformance;
 mod kv_model;
+mod lsm_cleaning;
 mod lsm_faults;
 mod lsm_large_rows;
 mod lsm_merges;

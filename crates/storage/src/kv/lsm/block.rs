@@ -78,12 +78,15 @@ impl Block {
         }
     }
 
-    /// What those of the rows that have a value take of the `stored` bytes, were all compressed alike.
-    pub(super) fn share(&self, rows: Range<usize>, stored: u64) -> u64 {
-        let begin = |at: usize| at.checked_sub(1).map_or(0, |before| self.rows[before].end);
-        let values = rows.filter(|at| self.rows[*at].value != DELETED);
-        let raw: u64 = values.map(|at| u64::from(self.rows[at].end - begin(at))).sum();
-        (stored * raw).div_ceil(self.raw.len().max(1) as u64)
+    /// Where the row with this key is.
+    pub(super) fn find(&self, key: &[u8]) -> Option<usize> {
+        Some(self.before(Bound::Included(key))).filter(|&at| at < self.len() && self.row(at).0 == key)
+    }
+
+    /// The row that is `part / whole` of the way through the bytes, which is less than all.
+    pub(super) fn row_at(&self, part: u64, whole: u64) -> (&[u8], Option<&[u8]>) {
+        let byte = self.raw.len() as u64 * part / whole;
+        self.row(self.rows.partition_point(|place| u64::from(place.end) <= byte))
     }
 
     fn count(&self, is_before: impl Fn(&[u8]) -> bool) -> usize {

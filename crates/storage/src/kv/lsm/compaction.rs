@@ -1,150 +1,162 @@
-//! Which files to merge. Files of like size are merged once there are eight of them, so that
-//! a row is written again once for each factor of eight by which the store grows; and all
-//! of them once half of their bytes are garbage.
+//! Which files to merge. See `docs/rfd/0041-cleaning.md`.
+//!
+//! Files of like size are merged once there are eight of them, so that a row is written again once for each factor of
+//! eight by which the store grows. A file with much garbage is *cleaned*: written again by itself, without that.
+//! Retention removes rows in the order in which they came, so that the oldest file has next to nothing left by then.
 
-use std::cmp::Ordering;
+#[cfg(test)]
+mod tests;
+
 use std::ops::Range;
 
-use super::file::Facts;
+use crate::space::{DiskReserve, Space};
 
 /// So many files of like size become one.
 const FANOUT: usize = 8;
-/// Files below this size are alike.
-const SMALL_BYTES: u64 = 64 << 10;
+/// A file is like one that is up to so many times as large. Fixed classes would part files that are nearly the same.
+const ALIKE_FACTOR: u64 = 4;
+/// Smaller files count as if they had so much.
+const SMALL_BYTES: u64 = 128 << 10;
+/// No merge makes a file of more than one such part of the room: it has to be cleaned some day, maybe on a full disk.
+const ROOM_PARTS: u64 = 8;
+/// Left to flushes and to the log, which end the node without. Not the whole reserve: a merge is the only way to more room.
+const LEFT_BYTES: u64 = 256 << 20;
+/// The share of garbage from which a file is cleaned: at ease, once half of the whole store is garbage, and on a full disk.
+/// To give back a byte, a seventh, one and three are written.
+const SHARE_AT_EASE: f64 = 0.875;
+const SHARE_LITTERED: f64 = 0.5;
+const SHARE_FULL: f64 = 0.25;
 /// A merge that had no room is tried again after so many flushes, even if nothing seems to have changed.
 const SETBACK_FLUSHES: u32 = 64;
 
-/// A merge had no room. Each try writes about as much as is free, so that only smaller ones are made for now.
+/// Of a file, or of several.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Size {
+    pub(super) bytes: u64,
+    /// What a merge would leave out of them, about.
+    pub(super) garbage: u64,
+}
+
+impl Size {
+    pub(super) fn of_all(files: &[Self]) -> Self {
+        Self { bytes: files.iter().map(|file| file.bytes).sum(), garbage: files.iter().map(|file| file.garbage).sum() }
+    }
+
+    /// What a merge would write.
+    pub(super) fn live(self) -> u64 {
+        self.bytes - self.garbage
+    }
+
+    fn share(self) -> f64 {
+        self.garbage as f64 / self.bytes as f64
+    }
+}
+
+/// What the disk allows.
+#[derive(Clone, Copy)]
+pub(super) struct Limits {
+    /// What a merge may write.
+    written_max: u64,
+    /// It is given up when less is free.
+    pub(super) free_min: u64,
+    file_bytes_max: u64,
+    share_min: f64,
+}
+
+impl Limits {
+    pub(super) fn new(store: Size, Space { free, total }: Space) -> Self {
+        let free_min = LEFT_BYTES.min(free / 4);
+        let spare = free.saturating_sub(DiskReserve::Automatic.ample_again(total));
+        // What others keep on the same disk is no part of it.
+        let room = spare.saturating_add(store.bytes).max(1);
+        let usual = if store.share() >= SHARE_LITTERED { SHARE_LITTERED } else { SHARE_AT_EASE };
+        // It falls from three quarters of the room on.
+        let share_min = (SHARE_FULL + 4.0 * (SHARE_AT_EASE - SHARE_FULL) * spare as f64 / room as f64).min(usual);
+        let file_bytes_max = (room / ROOM_PARTS).max(FANOUT as u64 * ALIKE_FACTOR * SMALL_BYTES);
+        Self { written_max: free - free_min, free_min, file_bytes_max, share_min }
+    }
+
+    pub(super) fn up_to(self, written_max: u64) -> Self {
+        Self { written_max: self.written_max.min(written_max), ..self }
+    }
+
+    pub(super) fn were_there_room(self) -> Self {
+        Self { written_max: u64::MAX, ..self }
+    }
+
+    fn allow(self, files: &[Size]) -> bool {
+        Size::of_all(files).live() <= self.written_max
+    }
+}
+
+/// A merge that should have had room had none. Each try writes about as much as is free, so that only smaller ones are made for now.
 pub(super) struct Setback {
-    bytes: u64,
+    written: u64,
     free: u64,
     live: u64,
     flushes: u32,
 }
 
 impl Setback {
-    /// A merge of so many `bytes` began when all `files` were so, and as much was `free`.
-    pub(super) fn new(bytes: u64, files: &[Facts], free: u64) -> Self {
-        Self { bytes, free, live: live(files), flushes: 0 }
+    /// A merge that was to have `written` so much began when the `store` was so, and as much was `free`.
+    pub(super) fn new(written: u64, store: Size, free: u64) -> Self {
+        Self { written, free, live: store.live(), flushes: 0 }
     }
 
-    /// Of the merges that are made meanwhile.
-    pub(super) fn bytes_max(&self) -> u64 {
-        self.bytes / 2
+    /// Of the merges that are made meanwhile. None is after one that seemed to need nothing.
+    pub(super) fn written_max(&self) -> Option<u64> {
+        (self.written > 0).then_some(self.written / 2)
     }
 
     /// Asked after each flush. It is when an eighth more is free, or an eighth less would have to be written; or when
     /// the merge surely fits, since somebody else had taken the room for a while.
-    pub(super) fn is_over(&mut self, files: &[Facts], free: u64) -> bool {
+    pub(super) fn is_over(&mut self, store: Size, free: u64) -> bool {
         self.flushes += 1;
-        let has_more_room = free >= self.free.saturating_add(self.free / 8) || free / 2 >= self.bytes;
-        has_more_room || live(files) <= self.live - self.live / 8 || self.flushes >= SETBACK_FLUSHES
+        let has_more_room = free >= self.free.saturating_add(self.free / 8) || free / 2 >= self.written;
+        has_more_room || store.live() <= self.live - self.live / 8 || self.flushes >= SETBACK_FLUSHES
     }
 }
 
-/// The neighbours to merge, of `bytes_max` together, among all files from the newest to the oldest.
-pub(super) fn choose(files: &[Facts], bytes_max: u64) -> Option<Range<usize>> {
-    if files.len() > 1 && garbage(files) >= live(files) && bytes_of(files) <= bytes_max {
-        return Some(0..files.len());
-    }
-    choose_alike(files, bytes_max)
+/// The neighbours to merge, among all files from the newest to the oldest.
+pub(super) fn choose(files: &[Size], limits: Limits) -> Option<Range<usize>> {
+    choose_alike(files, limits).or_else(|| choose_to_clean(files, limits))
 }
 
-/// The same among some of the files, and so by their sizes alone.
-pub(super) fn choose_alike(files: &[Facts], bytes_max: u64) -> Option<Range<usize>> {
-    let highest = files.iter().map(|file| tier(file.bytes)).max()?;
-    (0..=highest).filter_map(|tier| alike(files, tier)).find(|chosen| bytes_of(&files[chosen.clone()]) <= bytes_max)
+/// The same by their sizes alone, the smallest first.
+pub(super) fn choose_alike(files: &[Size], limits: Limits) -> Option<Range<usize>> {
+    let mut sizes: Vec<_> = files.iter().map(counted).filter(|bytes| *bytes <= limits.file_bytes_max / 2).collect();
+    sizes.sort_unstable();
+    sizes.dedup();
+    sizes.into_iter().filter_map(|largest| alike(files, largest)).find_map(|all| {
+        let first = all.clone().find(|first| Size::of_all(&files[*first..all.end]).live() <= limits.file_bytes_max)?;
+        limits.allow(&files[first..all.end]).then_some(first..all.end)
+    })
 }
 
-pub(super) fn bytes_of(files: &[Facts]) -> u64 {
-    files.iter().map(|file| file.bytes).sum()
-}
-
-fn garbage(files: &[Facts]) -> u64 {
-    files.iter().map(|file| file.garbage).sum()
-}
-
-fn live(files: &[Facts]) -> u64 {
-    bytes_of(files).saturating_sub(garbage(files))
-}
-
-/// The first files of this tier that are enough, with smaller ones between them.
-fn alike(files: &[Facts], tier_wanted: u32) -> Option<Range<usize>> {
+/// The first files like one of this size that are enough, with smaller ones between them.
+fn alike(files: &[Size], largest: u64) -> Option<Range<usize>> {
     let mut found: Vec<usize> = Vec::new();
-    for (at, file) in files.iter().enumerate() {
-        match tier(file.bytes).cmp(&tier_wanted) {
-            Ordering::Less => {}
-            Ordering::Equal => found.push(at),
-            Ordering::Greater if found.len() >= FANOUT => break,
-            Ordering::Greater => found.clear(),
+    for (at, bytes) in files.iter().map(counted).enumerate() {
+        if bytes > largest && found.len() >= FANOUT {
+            break;
+        } else if bytes > largest {
+            found.clear();
+        } else if bytes >= largest / ALIKE_FACTOR {
+            found.push(at);
         }
     }
     (found.len() >= FANOUT).then(|| found[0]..found[found.len() - 1] + 1)
 }
 
-fn tier(bytes: u64) -> u32 {
-    (bytes / SMALL_BYTES).max(1).ilog(FANOUT as u64)
+fn counted(file: &Size) -> u64 {
+    file.live().max(SMALL_BYTES)
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const FLUSH_BYTES: u64 = 36 << 20;
-
-    fn file(bytes: u64) -> Facts {
-        Facts { bytes, rows: bytes.div_ceil(100), garbage: 0 }
-    }
-
-    #[test]
-    fn rows_are_written_again_once_for_each_factor_of_eight() {
-        let mut files: Vec<Facts> = Vec::new();
-        let (mut written, mut most) = (0, 0);
-        for _ in 0..512 {
-            files.insert(0, file(FLUSH_BYTES));
-            written += FLUSH_BYTES;
-            while let Some(range) = choose(&files, u64::MAX) {
-                let merged: u64 = files[range.clone()].iter().map(|file| file.bytes).sum();
-                written += merged;
-                files.splice(range, [file(merged)]);
-            }
-            most = most.max(files.len());
-        }
-        assert_eq!(files.len(), 1);
-        assert_eq!(written, 512 * FLUSH_BYTES * 4);
-        assert_eq!(most, 3 * 7);
-    }
-
-    #[test]
-    fn neighbours_of_like_size_are_merged() {
-        let (big, small) = (file(FLUSH_BYTES), file(100));
-        let mut files = [big, small].repeat(7);
-        assert_eq!(choose(&files, u64::MAX), None);
-        files.push(big);
-        assert_eq!(choose(&files, u64::MAX), Some(0..15), "with what is between them");
-        let mut files = vec![small; 8];
-        files.insert(3, big);
-        assert_eq!(choose(&files, u64::MAX), None, "a big one is not written again for small ones");
-        files.extend([small; 3]);
-        assert_eq!(choose(&files, u64::MAX), Some(4..12));
-    }
-
-    #[test]
-    fn a_setback_ends_with_more_room_or_less_to_keep_or_time() {
-        let flushes = |bytes, free| {
-            let mut setback = Setback::new(8000, &[file(8000)], 800);
-            (1..1000).find(|_| setback.is_over(&[file(bytes)], free))
-        };
-        assert_eq!([flushes(8000, 900), flushes(7000, 800), flushes(7100, 899)], [1, 1, SETBACK_FLUSHES].map(Some));
-        assert!(Setback::new(400, &[file(8000)], 800).is_over(&[file(8000)], 800));
-    }
-
-    #[test]
-    fn what_is_hidden_goes_once_it_is_half() {
-        let old = file(1000);
-        let new = |garbage| Facts { garbage, ..file(200) };
-        assert_eq!(choose(&[new(200), new(399), old], u64::MAX), None);
-        assert_eq!(choose(&[new(300), new(400), old], u64::MAX), Some(0..3));
-        assert_eq!(choose(&[new(200)], u64::MAX), None, "there is nothing below");
-    }
+/// The file that gives back most for what it costs. Small ones below it go along, or what is left of each would stay a file.
+fn choose_to_clean(files: &[Size], limits: Limits) -> Option<Range<usize>> {
+    let worthy = (0..files.len()).filter(|&at| files[at].share() >= limits.share_min && limits.allow(&files[at..=at]));
+    let at = worthy.max_by(|&one, &other| files[one].share().total_cmp(&files[other].share()))?;
+    let limits = limits.up_to(files[at].live() + files[at].garbage / FANOUT as u64);
+    let last = (at..files.len()).take_while(|&last| limits.allow(&files[at..=last])).last()?;
+    Some(at..last + 1)
 }

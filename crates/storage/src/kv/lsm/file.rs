@@ -10,6 +10,7 @@
 //! before the block says so. Versions that do not know of that pass over it, and leave none in their own files.
 
 mod cursor;
+mod probe;
 mod writer;
 
 use std::io;
@@ -21,6 +22,7 @@ use quick_cache::Weighter;
 use quick_cache::sync::Cache;
 
 pub(super) use self::cursor::FileCursor;
+pub(super) use self::probe::{Item, Probe};
 pub(super) use self::writer::Writer;
 use super::block::{self, Block};
 use super::fences::{Fence, Fences};
@@ -45,24 +47,10 @@ impl Weighter<(u64, u64), Arc<Block>> for BlockWeight {
     }
 }
 
-/// Numbers for the compaction.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub(super) struct Facts {
     pub(super) bytes: u64,
     pub(super) rows: u64,
-    /// Bytes that a merge of all would give back for its sake, about: its deletions, and what it hides in older files.
-    pub(super) garbage: u64,
-}
-
-/// The unit of the garbage in an index: the mean row of all older files. Older versions count rows there.
-#[derive(Clone, Copy)]
-pub(super) struct MeanRow(u64);
-
-impl MeanRow {
-    pub(super) fn of(older: &[Arc<SortedFile>]) -> Self {
-        let sum = |part: fn(&Facts) -> u64| older.iter().map(|file| part(&file.facts)).sum::<u64>();
-        Self((sum(|facts| facts.bytes) / sum(|facts| facts.rows).max(1)).max(1))
-    }
 }
 
 pub(super) struct SortedFile {
@@ -86,7 +74,6 @@ impl SortedFile {
         number: u64,
         cache: Arc<BlockCache>,
         extractor: PrefixExtractor,
-        unit: MeanRow,
     ) -> io::Result<Self> {
         let file = disk.open(&file_name(number), OpenMode::Existing)?;
         let bytes = file.len()?;
@@ -108,7 +95,7 @@ impl SortedFile {
         }
         let mut fields = Fields(&index);
         let read = || {
-            let facts = Facts { bytes, rows: fields.u64()?, garbage: fields.u64()?.saturating_mul(unit.0) };
+            let (facts, _for_older_versions) = (Facts { bytes, rows: fields.u64()? }, fields.u64()?);
             let rows = fields.fences(0)?;
             let ranges = fields.fences(rows.last().map_or(0, Fence::end))?;
             Some(Self {
@@ -129,8 +116,7 @@ impl SortedFile {
 
     fn read_prefixes(&self, index_at: u64) -> io::Result<Option<PrefixFilter>> {
         let damaged = || damaged(self.number, "its prefix filter cannot be read");
-        let last = self.ranges.last().or(self.rows.last());
-        let at = last.map_or(0, Fence::end);
+        let at = self.blocks_end();
         let len = index_at.checked_sub(at).and_then(|len| usize::try_from(len).ok()).ok_or_else(damaged)?;
         if len == 0 {
             return Ok(None);
@@ -140,14 +126,28 @@ impl SortedFile {
         PrefixFilter::read(&stored).map(Some).ok_or_else(damaged)
     }
 
-    /// See [`PrefixFilter::may_touch`].
-    pub(super) fn may_touch(&self, prefix: Option<KeyHash>) -> bool {
-        self.prefixes.as_ref().is_none_or(|filter| filter.may_touch(prefix))
+    /// The offset behind the last block. No file is without any.
+    pub(super) fn blocks_end(&self) -> u64 {
+        self.ranges.last().or(self.rows.last()).map_or(0, Fence::end)
     }
 
-    /// Whether it may say anything of keys with the prefix; of any keys, without one.
-    pub(super) fn may_have(&self, prefix: Option<KeyHash>) -> bool {
-        prefix.is_none() || self.may_touch(prefix)
+    /// Whether it may have rows with the prefix, or deleted ranges within it.
+    pub(super) fn may_hold_prefix(&self, prefix: KeyHash) -> bool {
+        self.prefixes.as_ref().is_none_or(|filter| filter.may_hold(prefix))
+    }
+
+    /// Whether a scan within the prefix has to look into it. One that is within none has to look into all.
+    pub(super) fn may_matter_to(&self, prefix: Option<KeyHash>) -> bool {
+        self.has_wide_ranges() || prefix.is_none_or(|prefix| self.may_hold_prefix(prefix))
+    }
+
+    /// Whether a key with this prefix, or without any, may be in one of its deleted ranges.
+    fn may_hide(&self, prefix: Option<KeyHash>) -> bool {
+        !self.ranges.is_empty() && (self.has_wide_ranges() || prefix.is_some_and(|prefix| self.may_hold_prefix(prefix)))
+    }
+
+    fn has_wide_ranges(&self) -> bool {
+        self.prefixes.as_ref().is_none_or(|filter| filter.has_wide_ranges)
     }
 
     /// For the size of a filter.
@@ -163,32 +163,19 @@ impl SortedFile {
         self.filter.prefetch(keys);
     }
 
-    /// Those that may have rows in `start <= key < end`, which is not empty.
-    fn blocks_between(&self, start: &[u8], end: &[u8]) -> &[Fence] {
-        &self.rows[self.rows.of(start).unwrap_or(0)..self.rows.before(end)]
+    /// For who is going to ask many files: see [`Filter::touch`].
+    pub(super) fn touch_key(&self, key: KeyHash) -> u64 {
+        self.filter.touch(key)
     }
 
-    /// What lies in `start <= key < end`, without its first and last block.
-    pub(super) fn inner_bytes(&self, start: &[u8], end: &[u8]) -> u64 {
-        match self.blocks_between(start, end) {
-            [first, .., last] => last.offset.saturating_sub(first.end()),
-            _ => 0,
-        }
+    pub(super) fn touch_prefix(&self, prefix: KeyHash) -> u64 {
+        self.prefixes.as_ref().map_or(0, |filter| filter.touch(prefix))
     }
 
-    /// What its values take of those two, which are read for that. `None` when they have no such row.
-    pub(super) fn edge_bytes(&self, start: &[u8], end: &[u8]) -> Option<u64> {
-        let blocks = self.blocks_between(start, end);
-        let share = |fence: &Fence| {
-            if fence.is_large {
-                return (*fence.from >= *start).then_some(fence.len.into());
-            }
-            // No flush fails for an estimate. Whoever needs the block will tell.
-            let block = self.block(fence, false).ok()?;
-            let rows = block.before(Bound::Included(start))..block.until(Bound::Excluded(end));
-            (!rows.is_empty()).then(|| block.share(rows, fence.len.into()))
-        };
-        blocks.first().into_iter().chain(blocks.iter().skip(1).next_back()).filter_map(share).reduce(|a, b| a + b)
+    /// Of the one block that may have a row with the key.
+    fn fence_of(&self, key: &[u8], hash: KeyHash) -> Option<&Fence> {
+        let at = self.may_hold(hash).then(|| self.rows.of(key))??;
+        Some(&self.rows[at]).filter(|fence| fence.may_hold(key))
     }
 
     /// The block at which a read from this key on begins, unless that is the large row of another key.
@@ -209,20 +196,13 @@ impl SortedFile {
         prefix: Option<KeyHash>,
         take: impl FnOnce(Found<'_>) -> T,
     ) -> io::Result<T> {
-        if self.may_hold(hash)
-            && let Some(at) = self.rows.of(key)
-            && self.rows[at].may_hold(key)
+        if let Some(fence) = self.fence_of(key, hash)
+            && let block = self.block(fence, true)?
+            && let Some(at) = block.find(key)
         {
-            let block = self.block(&self.rows[at], true)?;
-            let row = block.before(Bound::Included(key));
-            if row < block.len()
-                && let (found, value) = block.row(row)
-                && found == key
-            {
-                return Ok(take(value.map_or(Found::Deleted, Found::Value)));
-            }
+            return Ok(take(block.row(at).1.map_or(Found::Deleted, Found::Value)));
         }
-        let is_deleted = !self.ranges.is_empty() && self.may_touch(prefix) && self.span(key)?.is_deleted;
+        let is_deleted = self.may_hide(prefix) && self.span(key)?.is_deleted;
         Ok(take(if is_deleted { Found::Deleted } else { Found::Nothing }))
     }
 
@@ -354,7 +334,7 @@ mod tests {
         let disk = MemoryDisk::new();
         disk.open(&file_name(1), OpenMode::CreateNew).unwrap().write_at(0, stored).unwrap();
         let cache = Arc::new(BlockCache::with_weighter(1, 0, BlockWeight));
-        SortedFile::open(&disk, 1, cache, PrefixExtractor::NONE, MeanRow::of(&[])).unwrap()
+        SortedFile::open(&disk, 1, cache, PrefixExtractor::NONE).unwrap()
     }
 
     #[test]
@@ -370,7 +350,7 @@ mod tests {
     fn a_file_from_before_prefix_filters_is_read_for_any_prefix() {
         let file = recorded(include_bytes!("../../../testdata/without-prefix-filter.sst"));
         assert!(file.rows.iter().all(|fence| !fence.is_large));
-        assert!(file.may_touch(Some(KeyHash::of(b"any"))));
+        assert!(file.may_hold_prefix(KeyHash::of(b"any")));
         let key = [0xF1, 0, 2];
         assert!(file.find(&key, KeyHash::of(&key), None, |found| matches!(found, Found::Value(_))).unwrap());
     }

@@ -27,18 +27,24 @@ impl KeyHash {
     pub(super) fn of(key: &[u8]) -> Self {
         Self(xxh3_64(key))
     }
-
-    /// True for one of `keys` keys, as if by chance, and for others with another `salt`. `keys` is a power of two.
-    pub(super) fn is_one_of(self, keys: u64, salt: u64) -> bool {
-        (self.0 ^ salt.wrapping_mul(MIX)) & (keys - 1) == 0
-    }
 }
 
 impl Filter {
     /// For up to `keys` keys.
     pub(super) fn new(keys: u64) -> Self {
-        let lines = (keys * BITS_PER_KEY).div_ceil(8 * LINE_BYTES as u64).max(1);
-        Self { lines: vec![Line::default(); lines as usize] }
+        let lines = lines_for(keys);
+        // A round number, at most 3 % more, has the divisors that `fit` needs.
+        Self { lines: vec![Line::default(); lines.next_multiple_of(1 << lines.ilog2().saturating_sub(5))] }
+    }
+
+    /// Gives back the room of keys that did not come: most rows of a merge may be garbage. Lines are in the order of the
+    /// hashes, so that neighbours laid over each other are the line that a smaller filter would have.
+    pub(super) fn fit(&mut self, keys: u64) {
+        let len = self.lines.len();
+        let Some(factor) = (2..=len / lines_for(keys)).rev().find(|factor| len.is_multiple_of(*factor)) else { return };
+        let join =
+            |lines: &[Line]| Line(std::array::from_fn(|at| lines.iter().fold(0, |word, line| word | line.0[at])));
+        self.lines = self.lines.chunks(factor).map(join).collect();
     }
 
     pub(super) fn from_bytes(bytes: &[u8]) -> Option<Self> {
@@ -54,7 +60,12 @@ impl Filter {
 
     /// Before many keys are added or asked for.
     pub(super) fn prefetch(&self, keys: &[KeyHash]) {
-        prefetch(keys.iter().map(|key| self.lines[self.line(*key)].0[0]));
+        prefetch(keys.iter().map(|key| self.touch(*key)));
+    }
+
+    /// A word of the key's line, for [`prefetch`].
+    pub(super) fn touch(&self, key: KeyHash) -> u64 {
+        self.lines[self.line(key)].0[0]
     }
 
     pub(super) fn add_all(&mut self, keys: &[KeyHash]) {
@@ -82,6 +93,10 @@ impl Filter {
     }
 }
 
+fn lines_for(keys: u64) -> usize {
+    (keys * BITS_PER_KEY).div_ceil(8 * LINE_BYTES as u64).max(1) as usize
+}
+
 /// Nine bits of the mixed hash say where in the line.
 fn probes(key: KeyHash) -> impl Iterator<Item = (usize, u64)> {
     let mixed = key.0.wrapping_mul(MIX) >> 10;
@@ -95,12 +110,19 @@ fn probes(key: KeyHash) -> impl Iterator<Item = (usize, u64)> {
 mod tests {
     use super::*;
 
+    const KEYS: u32 = 20_000;
+
     #[test]
-    fn it_knows_its_keys_and_few_others() {
-        const KEYS: u32 = 20_000;
-        let mut filter = Filter::new(u64::from(KEYS));
+    fn it_knows_its_keys_and_few_others_and_keeps_no_room_for_more() {
+        [KEYS, 39_000, 77_777, 1_234_567].into_iter().for_each(made_for);
+    }
+
+    fn made_for(keys_max: u32) {
+        let mut filter = Filter::new(keys_max.into());
         let hash = |number: u32| KeyHash::of(&number.to_be_bytes());
         (0..KEYS).for_each(|number| filter.add(hash(number)));
+        filter.fit(KEYS.into());
+        assert!(filter.lines.len() <= 2 * lines_for(KEYS.into()), "{} lines for {keys_max}", filter.lines.len());
         let mut bytes = Vec::new();
         filter.write(&mut bytes);
         let filter = Filter::from_bytes(&bytes).expect("as it was written");

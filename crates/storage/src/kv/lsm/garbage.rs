@@ -1,108 +1,81 @@
-//! What a new file hides in older ones, in bytes as they are stored. Rows would not tell: one may be ten thousand times as
-//! large as the next, and a merge costs and gives back bytes. See `docs/rfd/0039-garbage.md`.
+//! Garbage: what a file has that no read depends on. Those are rows that a newer file hides, and deletions of what no older
+//! file has. Merges and their [survey](super::survey) both ask here, so that a merge gives back what it was chosen for.
 //!
-//! Blocks within a deleted range are known from the index. Anything less has to be read, and is estimated: how many
-//! there are by a large sample, and what each weighs by a small part of that.
+//! Only files count. What hides a row from memory is gone after a crash.
 
+use std::io;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use super::file::SortedFile;
+use super::file::{Probe, SortedFile};
 use super::filter::KeyHash;
+use super::layer::{Span, Way};
 use super::prefix::PrefixExtractor;
 
-/// The filters of older files are asked for so many rows of a new one, at most.
-const ASKED_ROWS: u64 = 4096;
-/// Each is a read or two. A large file has more: its error would not be evened out by those of many others.
-const SAMPLES_MAX: u64 = 64;
-const ROWS_PER_FURTHER_SAMPLE: u64 = 16_384;
-
-pub(super) struct Hidden<'a> {
-    older: &'a [Arc<SortedFile>],
+/// Some of the files above those that are looked at. Asked for ascending keys, it reads no block twice.
+pub(super) struct Newer<'a> {
+    probes: Vec<Probe<'a>>,
     extractor: PrefixExtractor,
-    of_whole_blocks: u64,
-    /// One of `stride` is looked at. A power of two, like the next, so that twice as much keeps half of them.
-    stride: u64,
-    /// Of those, the ones that may hide something.
-    found: u64,
-    samples: Vec<Sample>,
-    samples_max: u64,
-    samples_stride: u64,
-    /// Another for each file, or a key that is written again and again would be in all samples or in none.
-    salt: u64,
+    /// Of the last deleted range that has hidden a row, and most often hides the next.
+    span: Option<Span>,
 }
 
-/// A row, or a deleted range.
-struct Sample {
-    hash: KeyHash,
-    start: Box<[u8]>,
-    end: Option<Box<[u8]>>,
+pub(super) enum Hidden<'a> {
+    No,
+    ByRow,
+    Within(&'a Span),
 }
 
-impl<'a> Hidden<'a> {
-    /// By the file with this `number`, which gets up to `rows_max` rows.
-    pub(super) fn new(older: &'a [Arc<SortedFile>], extractor: PrefixExtractor, number: u64, rows_max: u64) -> Self {
-        let stride = rows_max.div_ceil(ASKED_ROWS).next_power_of_two();
-        Self {
-            older,
-            extractor,
-            of_whole_blocks: 0,
-            stride,
-            found: 0,
-            samples: Vec::new(),
-            samples_max: SAMPLES_MAX + rows_max / ROWS_PER_FURTHER_SAMPLE,
-            samples_stride: stride,
-            salt: number,
+impl<'a> Newer<'a> {
+    pub(super) fn new(files: &'a [Arc<SortedFile>], extractor: PrefixExtractor) -> Self {
+        Self { probes: files.iter().map(|file| Probe::new(file)).collect(), extractor, span: None }
+    }
+
+    /// Exact: a filter can spare a read here, but never cost a row.
+    pub(super) fn hide(&mut self, key: &[u8], hash: KeyHash) -> io::Result<Hidden<'_>> {
+        self.span.take_if(|span| !span.holds(key));
+        if self.span.is_none() && !self.probes.is_empty() {
+            let prefix = self.extractor.of_key(key);
+            for probe in &mut self.probes {
+                if probe.has_row(key, hash)? {
+                    return Ok(Hidden::ByRow);
+                }
+                self.span = probe.range_around(key, prefix)?;
+                if self.span.is_some() {
+                    break;
+                }
+            }
         }
+        Ok(self.span.as_ref().map_or(Hidden::No, Hidden::Within))
+    }
+}
+
+/// All files below those that are looked at. Where it errs, a deletion stays that could have gone.
+#[derive(Clone, Copy)]
+pub(super) struct Older<'a> {
+    pub(super) files: &'a [Arc<SortedFile>],
+    pub(super) extractor: PrefixExtractor,
+    /// A flush does not: writes may be waiting for it, and its failure ends the node.
+    pub(super) may_read: bool,
+}
+
+impl Older<'_> {
+    pub(super) fn may_hold(self, key: KeyHash) -> bool {
+        self.files.iter().any(|file| file.may_hold(key))
     }
 
-    /// The new file has a value or a deletion for the key.
-    pub(super) fn add_row(&mut self, key: &[u8], hash: KeyHash) {
-        if self.is_drawn(hash) && self.older.iter().any(|file| file.may_hold(hash)) {
-            self.add_found(hash, key, None);
+    /// Any row in `start <= key < end`.
+    pub(super) fn may_hold_between(self, start: &[u8], end: &[u8]) -> io::Result<bool> {
+        let bounds = (Bound::Included(start), Bound::Excluded(end));
+        if let Some(prefix) = self.extractor.of_range(bounds) {
+            return Ok(self.files.iter().any(|file| file.may_hold_prefix(prefix)));
         }
-    }
-
-    pub(super) fn add_range(&mut self, start: &[u8], end: &[u8]) {
-        self.of_whole_blocks += self.files_with(start, end).map(|file| file.inner_bytes(start, end)).sum::<u64>();
-        let hash = KeyHash::of(start);
-        if self.is_drawn(hash) {
-            self.add_found(hash, start, Some(end));
+        // Such ranges are rare, and worth a read: a file that has one is asked by every scan.
+        for file in self.files {
+            if !self.may_read || file.rows(bounds, Way::Bulk)?.row().is_some() {
+                return Ok(true);
+            }
         }
-    }
-
-    /// Reads the samples.
-    pub(super) fn bytes(&self) -> u64 {
-        let weight: u64 = self.samples.iter().map(|sample| self.weigh(sample)).sum();
-        self.of_whole_blocks + self.found * weight / self.samples.len().max(1) as u64 * self.stride
-    }
-
-    fn is_drawn(&self, hash: KeyHash) -> bool {
-        hash.is_one_of(self.stride, self.salt)
-    }
-
-    fn add_found(&mut self, hash: KeyHash, start: &[u8], end: Option<&[u8]>) {
-        self.found += 1;
-        if hash.is_one_of(self.samples_stride, self.salt) {
-            self.samples.push(Sample { hash, start: start.into(), end: end.map(Box::from) });
-        }
-        if self.samples.len() as u64 > self.samples_max {
-            self.samples_stride = self.samples_stride.saturating_mul(2);
-            self.samples.retain(|sample| sample.hash.is_one_of(self.samples_stride, self.salt));
-        }
-    }
-
-    fn weigh(&self, Sample { hash, start, end }: &Sample) -> u64 {
-        if let Some(end) = end {
-            return self.files_with(start, end).filter_map(|file| file.edge_bytes(start, end)).sum();
-        }
-        // Only the newest: that has counted the others.
-        let end = [start, &[0][..]].concat();
-        self.older.iter().filter(|file| file.may_hold(*hash)).find_map(|file| file.edge_bytes(start, &end)).unwrap_or(0)
-    }
-
-    fn files_with(&self, start: &[u8], end: &[u8]) -> impl Iterator<Item = &'a SortedFile> + use<'a> {
-        let prefix = self.extractor.of_range((Bound::Included(start), Bound::Excluded(end)));
-        self.older.iter().map(Arc::as_ref).filter(move |file| file.may_have(prefix))
+        Ok(false)
     }
 }

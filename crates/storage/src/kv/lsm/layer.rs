@@ -77,7 +77,7 @@ impl<'a> Layer<'a> {
         }
     }
 
-    /// Those in memory are not counted, which would read each key once more. Their filter is too large until it is merged.
+    /// Those in memory are not counted, which would read each key once more.
     pub(super) fn prefixes_max(self) -> u64 {
         match self {
             Self::Memory(table) => (table.rows().len() + table.ranges().len()) as u64,
@@ -106,7 +106,7 @@ impl<'a> Layer<'a> {
     /// The deleted ranges, ascending, each from its key to its value.
     pub(super) fn ranges(self) -> io::Result<Cursor<'a>> {
         match self {
-            Self::Memory(table) => Ok(Cursor::memory(table.ranges())),
+            Self::Memory(table) => Ok(Cursor::memory(table.ranges().all())),
             Self::File(file) => Ok(Cursor::File(file.ranges()?)),
         }
     }
@@ -146,6 +146,14 @@ impl<'a> Cursor<'a> {
             Self::File(cursor) => cursor.advance()?,
         }
         Ok(())
+    }
+
+    /// Leaves a row that is within the span, and maybe others that are.
+    fn pass(&mut self, span: &Span) -> io::Result<()> {
+        match self {
+            Self::Memory { .. } => self.advance(),
+            Self::File(cursor) => cursor.pass(span),
+        }
     }
 }
 
@@ -203,6 +211,16 @@ impl<'a> Merge<'a> {
         self.heads[self.at?].cursor.row()
     }
 
+    /// For who wants no row within the span, where the present one is. Some of them may come all the same, older ones with
+    /// this very key among them.
+    pub(super) fn pass(&mut self, span: &Span) -> io::Result<()> {
+        if let Some(at) = self.at.take() {
+            self.heads[at].cursor.pass(span)?;
+            self.line_up(at);
+        }
+        Ok(())
+    }
+
     /// Puts all layers behind the key.
     fn leave(&mut self) -> io::Result<()> {
         while let Some(at) = self.at {
@@ -233,10 +251,7 @@ impl<'a> Merge<'a> {
                 _ => head.span.insert(head.layer.span(&self.key)?),
             };
             if span.is_deleted {
-                match &mut rest[0].cursor {
-                    Cursor::File(cursor) => cursor.pass(span)?,
-                    cursor @ Cursor::Memory { .. } => cursor.advance()?,
-                }
+                rest[0].cursor.pass(span)?;
                 return Ok(true);
             }
         }

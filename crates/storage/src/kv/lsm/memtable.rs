@@ -1,7 +1,6 @@
 //! Rows in memory that are not in a file yet: the newest of each key, and the ranges that
 //! were deleted.
 
-use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use super::key::Row;
@@ -9,39 +8,33 @@ use super::layer::{Found, Span};
 use super::rows::Rows;
 use crate::kv::{KeyRange, Scan};
 
-/// What a deleted range costs beside its keys, about.
-const RANGE_BYTES: usize = 80;
 /// Everybody waits while rows are removed.
 const REMOVED_MAX: usize = 4096;
-
-/// From key to value.
-type Ranges = BTreeMap<Box<[u8]>, Box<[u8]>>;
 
 #[derive(Default)]
 pub(super) struct Memtable {
     rows: Rows,
-    /// None touches another. They hide what older layers hold; rows of this one are newer.
-    ranges: Ranges,
-    ranges_bytes: usize,
+    /// Each from its key to its value, and none touches another. They hide what older layers hold; rows of this one are newer.
+    ranges: Rows,
 }
 
 impl Memtable {
     pub(super) fn is_empty(&self) -> bool {
-        self.rows.len() == 0 && self.ranges.is_empty()
+        self.rows.len() == 0 && self.ranges.len() == 0
     }
 
     /// What it takes in memory, about; also when it is empty again.
     pub(super) fn bytes(&self) -> usize {
-        self.rows.bytes() + self.ranges_bytes
+        self.rows.bytes() + self.ranges.bytes()
     }
 
     pub(super) fn rows(&self) -> &Rows {
         &self.rows
     }
 
-    /// Ascending, each from its key to its value.
-    pub(super) fn ranges(&self) -> impl ExactSizeIterator<Item = Row<'_>> {
-        self.ranges.iter().map(|(start, end)| (&**start, Some(&**end)))
+    /// Each from its key to its value.
+    pub(super) fn ranges(&self) -> &Rows {
+        &self.ranges
     }
 
     pub(super) fn put(&mut self, key: &[u8], value: &[u8]) {
@@ -77,14 +70,12 @@ impl Memtable {
 
     /// Adds a deleted range, joined with those that it touches.
     fn hide(&mut self, mut from: Box<[u8]>, mut until: Box<[u8]>) {
-        while let Some((start, _)) = self.range_before(&until).filter(|(_, end)| **end >= *from) {
-            let start = Box::<[u8]>::from(start);
-            let end = self.ranges.remove(&start).unwrap_or_default();
-            self.ranges_bytes -= start.len() + end.len() + RANGE_BYTES;
+        while let Some((start, end)) = self.range_before(&until).filter(|(_, end)| **end >= *from) {
+            let (start, end): (Box<[u8]>, Box<[u8]>) = (start.into(), end.into());
+            self.ranges.remove(&start);
             (from, until) = (from.min(start), until.max(end));
         }
-        self.ranges_bytes += from.len() + until.len() + RANGE_BYTES;
-        self.ranges.insert(from, until);
+        self.ranges.insert((&from, Some(&until)));
     }
 
     pub(super) fn find(&self, key: &[u8]) -> Found<'_> {
@@ -101,9 +92,9 @@ impl Memtable {
     }
 
     /// The last deleted range that does not begin behind the key.
-    fn range_before(&self, key: &[u8]) -> Option<(&[u8], &[u8])> {
-        let (start, end) = self.ranges.range::<[u8], _>((Bound::Unbounded, Bound::Included(key))).next_back()?;
-        Some((start, end))
+    fn range_before<'a>(&'a self, key: &'a [u8]) -> Option<(&'a [u8], &'a [u8])> {
+        let (start, end) = self.ranges.range((Bound::Unbounded, Bound::Included(key))).next_back()?;
+        Some((start, end?))
     }
 
     /// The surroundings of the key that are deleted, or not, like it.
@@ -114,8 +105,8 @@ impl Memtable {
         {
             return Span { from: Some(start.into()), until: Some(end.into()), is_deleted: true };
         }
-        let next = self.ranges.range::<[u8], _>((Bound::Excluded(key), Bound::Unbounded)).next();
-        Span { from: before.map(|(_, end)| end.into()), until: next.map(|(start, _)| start.clone()), is_deleted: false }
+        let next = self.ranges.range((Bound::Excluded(key), Bound::Unbounded)).next();
+        Span { from: before.map(|(_, end)| end.into()), until: next.map(|(start, _)| start.into()), is_deleted: false }
     }
 
     /// A copy of what lies within the bounds, from where the scan begins until it fills a page by itself, or has `rows_max`
@@ -134,23 +125,22 @@ impl Memtable {
         };
         let mut within = self.rows.range(bounds);
         let last = if scan.reverse { within.rfind(copy) } else { within.find(copy) };
-        if !self.ranges.is_empty() {
+        if self.ranges.len() > 0 {
             part.ranges = self.ranges_touching(bounds);
         }
         (part, last.map(|(key, _)| key.into()))
     }
 
-    fn ranges_touching(&self, (start, end): KeyRange<'_>) -> Ranges {
+    fn ranges_touching(&self, (start, end): KeyRange<'_>) -> Rows {
         let first = match start {
             Bound::Unbounded => None,
-            Bound::Included(start) | Bound::Excluded(start) => self.range_before(start).map(|(key, _)| key),
+            Bound::Included(start) | Bound::Excluded(start) => {
+                self.range_before(start).filter(|(_, end)| start < *end).map(|(key, _)| key)
+            }
         };
-        let touching = self.ranges.range::<[u8], _>((first.map_or(start, Bound::Included), Bound::Unbounded));
-        let is_within = |key: &[u8]| match end {
-            Bound::Unbounded => true,
-            Bound::Included(end) | Bound::Excluded(end) => key <= end,
-        };
-        touching.take_while(|(key, _)| is_within(key)).map(|(key, end)| (key.clone(), end.clone())).collect()
+        let mut touching = Rows::default();
+        self.ranges.range((first.map_or(start, Bound::Included), end)).for_each(|range| touching.insert(range));
+        touching
     }
 }
 
@@ -173,7 +163,7 @@ mod tests {
 
     fn ranges(table: &Memtable) -> String {
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        let ranges = table.ranges.iter().map(|(start, end)| text(start) + "-" + &text(end));
+        let ranges = table.ranges.all().map(|(start, end)| text(start) + "-" + &text(end.unwrap()));
         ranges.collect::<Vec<_>>().join(" ")
     }
 
@@ -206,6 +196,6 @@ mod tests {
         table.delete_range(b"b", b"d", true);
         table.delete_range(b"b", b"e", true);
         table.forget(b"a");
-        assert_eq!(table.bytes(), "a1bc3".len() + "be".len() + RANGE_BYTES);
+        assert_eq!(table.bytes(), "a1bc3".len() + "bdbe".len() + super::super::page::ROW_BYTES);
     }
 }

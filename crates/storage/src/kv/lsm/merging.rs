@@ -2,40 +2,58 @@
 //! from its work now and then, for the room that is left and for the files that have come meanwhile.
 
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::compaction::{self, Setback};
-use super::file::{Facts, SortedFile, file_name};
+use super::compaction::{self, Limits, Setback, Size};
+use super::file::{SortedFile, file_name};
+use super::garbage::{Newer, Older};
 use super::layer::Layer;
+use super::prefix::PrefixExtractor;
+use super::survey::Survey;
 use super::{Shared, lock};
-use crate::KvError;
+use crate::{KvError, Space};
 
-/// Left to flushes and to the log, which end the node without. Not the whole reserve: a merge is the only way to more room.
-const LEFT_BYTES: u64 = 256 << 20;
+/// What is remembered from one flush to the next.
+pub(super) struct Merging {
+    pub(super) survey: Survey,
+    setback: Option<Setback>,
+}
+
+impl Merging {
+    pub(super) fn new(extractor: PrefixExtractor) -> Self {
+        Self { survey: Survey::new(extractor), setback: None }
+    }
+}
 
 impl Shared {
     /// Merges files until there is nothing left to merge.
     pub(super) fn merge_all(&self) {
-        let mut setback = lock(&self.merging);
-        setback.take_if(|setback| setback.is_over(&facts_of(&self.files_now()), self.free()));
+        let Merging { survey, setback } = &mut *lock(&self.merging);
+        setback.take_if(|setback| setback.is_over(Size::of_all(&survey.sizes(&self.files_now())), self.space().free));
         while self.failure.get().is_none() && !self.is_closing.load(Ordering::Relaxed) {
-            let mut files = self.files_now();
-            let facts = facts_of(&files);
-            let bytes_max = setback.as_ref().map_or(u64::MAX, Setback::bytes_max);
-            let Some(chosen) = compaction::choose(&facts, bytes_max) else { return };
-            // They may be merged meanwhile, and a file that is open keeps its room.
-            files.drain(..chosen.start);
-            let (merged, older) = files.split_at(chosen.len());
-            let free = self.free();
+            let files = self.files_now();
+            let sizes = survey.sizes(&files);
+            let (store, space) = (Size::of_all(&sizes), self.space());
+            metrics::STORE_GARBAGE_BYTES.set([], store.garbage as f64);
+            let Some(written_max) = setback.as_ref().map_or(Some(u64::MAX), Setback::written_max) else { return };
+            let limits = Limits::new(store, space).up_to(written_max);
+            let Some(chosen) = compaction::choose(&sizes, limits) else {
+                if let Some(wanted) = compaction::choose(&sizes, limits.were_there_room()) {
+                    let bytes = Size::of_all(&sizes[wanted]).live();
+                    tracing::warn!(bytes, free = space.free, "files of the state cannot be merged for now");
+                }
+                return;
+            };
             // After an error the files are as they were.
-            match self.merge(merged, older, LEFT_BYTES.min(free / 4)) {
+            match self.merge(files, chosen.clone(), survey, limits) {
                 Ok(()) => {}
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => return,
                 Err(error) if is_full(&error) => {
-                    let bytes = compaction::bytes_of(&facts[chosen]);
-                    tracing::warn!(%error, bytes, free, "files of the state cannot be merged for now");
-                    *setback = Some(Setback::new(bytes, &facts, free));
+                    let bytes = Size::of_all(&sizes[chosen]).live();
+                    tracing::warn!(%error, bytes, free = space.free, "files of the state cannot be merged for now");
+                    *setback = Some(Setback::new(bytes, store, space.free));
                 }
                 Err(error) if is_busy(&error) => {
                     return tracing::warn!(%error, "files of the state cannot be merged for now");
@@ -48,38 +66,52 @@ impl Shared {
         }
     }
 
-    /// `older` are all that lie below.
-    fn merge(&self, merged: &[Arc<SortedFile>], older: &[Arc<SortedFile>], free_min: u64) -> io::Result<()> {
-        let facts = facts_of(merged);
-        // Flushes put new ones before them.
-        let place = |files: &[Arc<SortedFile>]| {
-            files.iter().position(|file| file.number == merged[0].number).expect("only their merge removes files")
-        };
-        let mut bytes_max = compaction::bytes_of(&facts) / 2;
+    /// Of all `files`.
+    fn merge(
+        &self,
+        mut files: Vec<Arc<SortedFile>>,
+        chosen: Range<usize>,
+        survey: &Survey,
+        limits: Limits,
+    ) -> io::Result<()> {
+        let older = files.split_off(chosen.end);
+        let merged = files.split_off(chosen.start);
+        // The others are let go: they may be merged meanwhile, and a file that is open keeps its room.
+        let mut hiding = Vec::new();
+        for newer in files {
+            if survey.hides_some(&newer, &merged)? {
+                hiding.push(newer);
+            }
+        }
+        let facts: Vec<_> = merged.iter().map(|file| file.facts).collect();
+        let mut meanwhile = limits.up_to(facts.iter().map(|facts| facts.bytes).sum::<u64>() / 2);
         let mut look_up = || {
             if self.is_closing.load(Ordering::Relaxed) {
                 return Err(io::ErrorKind::Interrupted.into());
             }
-            if self.free() < free_min {
+            if self.space().free < limits.free_min {
                 return Err(io::ErrorKind::StorageFull.into());
             }
             let files = self.files_now();
-            let newer = facts_of(&files[..place(&files)]);
-            let Some(chosen) = compaction::choose_alike(&newer, bytes_max) else { return Ok(()) };
-            match self.merge(&files[chosen.clone()], &files[chosen.end..], free_min) {
+            let newer = files[..place(&files, hiding.first().unwrap_or(&merged[0]))].iter();
+            let newer: Vec<_> = newer.map(|file| Size { bytes: file.facts.bytes, garbage: 0 }).collect();
+            let Some(chosen) = compaction::choose_alike(&newer, meanwhile) else { return Ok(()) };
+            match self.merge(files, chosen, survey, meanwhile) {
                 // Hours of work are not given up for their sake: they wait.
                 Err(error) if is_full(&error) || is_busy(&error) => {
-                    bytes_max = 0;
+                    meanwhile = meanwhile.up_to(0);
                     Ok(())
                 }
                 result => result,
             }
         };
-        let layers: Vec<_> = merged.iter().map(|file| Layer::File(file)).collect();
-        let file = self.write_file(&layers, older, &mut look_up)?;
+        let (layers, extractor): (Vec<_>, _) =
+            (merged.iter().map(|file| Layer::File(file)).collect(), self.config.prefixes);
+        let older = Older { files: &older, extractor, may_read: true };
+        let file = self.write_file(Newer::new(&hiding, extractor), &layers, older, &mut look_up)?;
         tracing::debug!(merged = ?facts, written = ?file.as_ref().map(|file| file.facts), "merged files of the state");
         self.change_files(0, |files| {
-            let at = place(files);
+            let at = place(files, &merged[0]);
             drop(files.splice(at..at + merged.len(), file));
         })?;
         merged.iter().try_for_each(|file| self.disk.remove(&file_name(file.number)))
@@ -91,9 +123,14 @@ impl Shared {
     }
 
     /// Without a bound where the disk does not tell.
-    fn free(&self) -> u64 {
-        self.disk.space().ok().flatten().map_or(u64::MAX, |space| space.free)
+    fn space(&self) -> Space {
+        self.disk.space().ok().flatten().unwrap_or(Space { free: u64::MAX, total: u64::MAX })
     }
+}
+
+/// It changes: flushes put new ones before it.
+fn place(files: &[Arc<SortedFile>], wanted: &SortedFile) -> usize {
+    files.iter().position(|file| file.number == wanted.number).expect("no merge removes a file that another one reads")
 }
 
 fn is_full(error: &io::Error) -> bool {
@@ -102,8 +139,4 @@ fn is_full(error: &io::Error) -> bool {
 
 fn is_busy(error: &io::Error) -> bool {
     matches!(KvError::of_io(error), KvError::Busy(_))
-}
-
-fn facts_of(files: &[Arc<SortedFile>]) -> Vec<Facts> {
-    files.iter().map(|file| file.facts).collect()
 }

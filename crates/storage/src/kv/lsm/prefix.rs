@@ -59,7 +59,7 @@ pub(super) struct PrefixFilter {
     /// Not in the filter yet: they are added together.
     of_block: Vec<KeyHash>,
     /// Some deleted range is not within one prefix, so that it may hide anything.
-    has_wide_ranges: bool,
+    pub(super) has_wide_ranges: bool,
 }
 
 impl PrefixFilter {
@@ -99,9 +99,17 @@ impl PrefixFilter {
         self.add_row(prefix);
     }
 
-    /// Whether the file may say anything of keys with the prefix. Of keys without one: whether a range may hide them.
-    pub(super) fn may_touch(&self, prefix: Option<KeyHash>) -> bool {
-        self.has_wide_ranges || prefix.is_some_and(|prefix| self.filter.may_hold(prefix))
+    /// See [`Filter::fit`]. It keeps twice the bits where it has them: each of its errors costs a large block.
+    pub(super) fn fit(&mut self) {
+        self.filter.fit(2 * self.count);
+    }
+
+    pub(super) fn may_hold(&self, prefix: KeyHash) -> bool {
+        self.filter.may_hold(prefix)
+    }
+
+    pub(super) fn touch(&self, prefix: KeyHash) -> u64 {
+        self.filter.touch(prefix)
     }
 
     pub(super) fn write(&self, out: &mut Vec<u8>) {

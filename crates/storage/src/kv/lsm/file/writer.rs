@@ -4,7 +4,7 @@ use std::io;
 use std::ops::{Bound, Range};
 use std::sync::Arc;
 
-use super::{BlockCache, FOOTER_BYTES, Facts, MAGIC, MeanRow, SortedFile, file_name};
+use super::{BlockCache, FOOTER_BYTES, Facts, MAGIC, SortedFile, file_name};
 use crate::disk::{Disk, DiskFile, OpenMode};
 use crate::kv::lsm::block::{self, BLOCK_BYTES, SMALL_BLOCK_BYTES};
 use crate::kv::lsm::fences::{Fence, Fences, separator};
@@ -31,8 +31,8 @@ pub(in crate::kv::lsm) struct Writer {
     /// Where its last key is.
     last: Range<usize>,
     is_small: bool,
-    /// How much of it is deletions.
-    deleting_bytes: usize,
+    /// Of rows and of ranges, in the whole file.
+    deletions: u64,
     rows: Fences,
     /// Once there is a deleted range, no row follows.
     ranges: Option<Fences>,
@@ -63,7 +63,7 @@ impl Writer {
             from: Box::default(),
             last: 0..0,
             is_small: false,
-            deleting_bytes: 0,
+            deletions: 0,
             rows: Fences::default(),
             ranges: None,
             filter: Filter::new(rows_max),
@@ -100,11 +100,8 @@ impl Writer {
         }
         self.is_small |= is_alone;
         self.note(key, hash);
-        let begin = self.raw.len();
         self.last = block::push_row(&mut self.raw, key, value);
-        if value.is_none() {
-            self.deleting_bytes += self.raw.len() - begin;
-        }
+        self.deletions += u64::from(value.is_none());
         Ok(())
     }
 
@@ -143,24 +140,20 @@ impl Writer {
         }
         self.prefixes.add_range(self.extractor.of_range((Bound::Included(start), Bound::Excluded(end))));
         block::push_row(&mut self.raw, start, Some(end));
-        self.deleting_bytes = self.raw.len();
+        self.deletions += 1;
         if self.raw.len() >= BLOCK_BYTES { self.end_block() } else { Ok(()) }
     }
 
     /// Durable but for its name. `None` when nothing was added, and the file is of no use.
-    pub(in crate::kv::lsm) fn finish(
-        mut self,
-        cache: Arc<BlockCache>,
-        hidden_bytes: u64,
-        unit: MeanRow,
-    ) -> io::Result<Option<SortedFile>> {
+    pub(in crate::kv::lsm) fn finish(mut self, cache: Arc<BlockCache>) -> io::Result<Option<SortedFile>> {
         self.end_block()?;
-        self.facts.garbage += hidden_bytes;
         if self.rows.is_empty() && self.ranges.is_none() {
             return Ok(None);
         }
+        self.filter.fit(self.facts.rows);
+        self.prefixes.fit();
         self.prefixes.write(&mut self.out);
-        self.write_index(unit);
+        self.write_index();
         self.write_out()?;
         self.file.sync_data()?;
         let facts = Facts { bytes: self.at, ..self.facts };
@@ -175,8 +168,6 @@ impl Writer {
         }
         let begin = self.out.len();
         block::close(&self.raw, &mut self.out);
-        let (deleting, stored) = (std::mem::take(&mut self.deleting_bytes), self.out.len() - begin);
-        self.facts.garbage += (deleting * stored / self.raw.len()) as u64;
         self.add_fence(begin, false)
     }
 
@@ -192,11 +183,12 @@ impl Writer {
         if self.out.len() >= WRITE_BYTES { self.write_out() } else { Ok(()) }
     }
 
-    fn write_index(&mut self, MeanRow(unit): MeanRow) {
+    fn write_index(&mut self) {
         let begin = self.out.len();
         let index = &mut self.out;
         index.extend_from_slice(&self.facts.rows.to_le_bytes());
-        index.extend_from_slice(&((self.facts.garbage + unit / 2) / unit).to_le_bytes());
+        // Older versions merge by this guess of the rows that would go for the file's sake. A node may go back to one.
+        index.extend_from_slice(&(2 * self.deletions).to_le_bytes());
         for fences in [&self.rows, self.ranges.as_deref().unwrap_or_default()] {
             index.extend_from_slice(&(fences.len() as u64).to_le_bytes());
             for Fence { from, offset, len, .. } in fences {
