@@ -351,9 +351,9 @@ impl Node {
     /// others lead and takes no more entries until there is room again. `spare_bytes` are free beyond the reserve.
     pub fn report_disk(&self, shortage: Option<DiskShortage>, spare_bytes: u64) {
         let Inner { host, services, tracker, stop, .. } = &*self.inner;
-        host.report_room(spare_bytes);
         let is_critical = |level| level == SpaceLevel::Critical;
         let said = shortage.map(Arc::new);
+        host.report_room(room::level(&said), spare_bytes);
         services.liveness.report_disk(said.clone());
         let dispensable =
             is_critical(room::level(&said)) && !is_critical(room::level(&services.liveness.cluster_shortage()));

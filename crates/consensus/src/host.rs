@@ -12,7 +12,7 @@ use openraft::SnapshotPolicy;
 use openraft::metrics::RaftMetrics;
 use openraft::rt::WatchReceiver;
 use openraft::type_config::alias::WatchReceiverOf;
-use storage::{Batch, GroupId, Kv, Wal, blocking, checkpoint_pair};
+use storage::{Batch, GroupId, Kv, SpaceLevel, Wal, blocking, checkpoint_pair};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -92,6 +92,9 @@ impl Default for Config {
 
 /// What is written without being in the log, as the starts of peers, has to be durable some day.
 const CHECKPOINT_AGE_MAX: Duration = Duration::from_secs(300);
+/// Deletions give back room only after a checkpoint, and the log of a node that refuses work hardly grows. Not at the
+/// critical level: a checkpoint that does not fit ends the node.
+const CHECKPOINT_AGE_MAX_WHEN_LOW: Duration = Duration::from_secs(10);
 /// Followers get a quarter of the room that a disk can spare: the files of the log may be twice as long as what is kept.
 const KEEP_SHARE: u64 = 4;
 /// So much they get on any disk, or each hiccup would end in a copy.
@@ -157,6 +160,7 @@ pub(crate) struct Inner {
     declining: Arc<AtomicBool>,
     /// See [`Host::report_room`].
     room_bytes: AtomicU64,
+    is_room_low: AtomicBool,
     /// Groups are being stopped on purpose.
     stopping: AtomicBool,
     failure: watch::Sender<Option<Arc<str>>>,
@@ -213,6 +217,7 @@ impl Host {
                 checkpointed: Mutex::new(None),
                 declining: Arc::default(),
                 room_bytes: AtomicU64::new(u64::MAX),
+                is_room_low: AtomicBool::new(false),
                 stopping: AtomicBool::new(false),
                 failure: watch::Sender::new(None),
                 tasks: TaskTracker::new(),
@@ -267,8 +272,9 @@ impl Host {
         self.inner.purge().await;
     }
 
-    /// How much the disk can spare at the moment, which bounds what is kept of the logs.
-    pub fn report_room(&self, bytes: u64) {
+    /// How much the disk can spare at the moment, which bounds what is kept of the logs. While its `level` is low, checkpoints come sooner.
+    pub fn report_room(&self, level: SpaceLevel, bytes: u64) {
+        self.inner.is_room_low.store(level == SpaceLevel::Low, Ordering::Relaxed);
         self.inner.room_bytes.store(bytes, Ordering::Relaxed);
     }
 
@@ -506,9 +512,9 @@ impl Inner {
     fn is_checkpoint_due(&self) -> bool {
         let limit = self.config.checkpoint_log_bytes.min(2 * self.wal.segment_bytes());
         let last = *self.checkpointed.lock().expect("no panic while held");
-        last.is_none_or(|(at, bytes)| {
-            at.elapsed() >= CHECKPOINT_AGE_MAX || self.wal.stats().unpacked_bytes - bytes >= limit
-        })
+        let age_max =
+            if self.is_room_low.load(Ordering::Relaxed) { CHECKPOINT_AGE_MAX_WHEN_LOW } else { CHECKPOINT_AGE_MAX };
+        last.is_none_or(|(at, bytes)| at.elapsed() >= age_max || self.wal.stats().unpacked_bytes - bytes >= limit)
     }
 
     async fn checkpoint(&self) {

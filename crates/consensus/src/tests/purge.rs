@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use base::{NodeId, Term};
 use openraft::rt::WatchReceiver as _;
+use storage::SpaceLevel;
 
 use super::harness::*;
 use super::snapshot::{put_many, state};
@@ -119,7 +120,7 @@ async fn a_disk_that_gets_short_of_room_keeps_less() {
     let outage = Outage::begin(1 << 30).await;
     let last = outage.miss(20, 1 << 20).await;
     for (room, purged) in [(100 << 20, outage.had), (70 << 20, last)] {
-        outage.cluster.up().into_iter().for_each(|id| outage.cluster.host(id).report_room(room));
+        outage.cluster.up().into_iter().for_each(|id| outage.cluster.host(id).report_room(SpaceLevel::Ample, room));
         assert_eq!(outage.purged().await, [purged; 2]);
     }
 }

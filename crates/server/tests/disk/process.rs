@@ -11,10 +11,11 @@ use temporalio_protos::temporal::api::common::v1::{Payload, Payloads, WorkflowEx
 use temporalio_protos::temporal::api::enums::v1::CommandType;
 use temporalio_protos::temporal::api::taskqueue::v1::TaskQueue;
 use temporalio_protos::temporal::api::workflowservice::v1::{
-    DescribeWorkflowExecutionRequest, DescribeWorkflowExecutionResponse, ListWorkflowExecutionsRequest,
-    ListWorkflowExecutionsResponse, PollWorkflowTaskQueueRequest, PollWorkflowTaskQueueResponse,
-    RespondWorkflowTaskCompletedRequest, RespondWorkflowTaskCompletedResponse, StartWorkflowExecutionRequest,
-    StartWorkflowExecutionResponse, TerminateWorkflowExecutionRequest, TerminateWorkflowExecutionResponse,
+    DeleteWorkflowExecutionRequest, DeleteWorkflowExecutionResponse, DescribeWorkflowExecutionRequest,
+    DescribeWorkflowExecutionResponse, ListWorkflowExecutionsRequest, ListWorkflowExecutionsResponse,
+    PollWorkflowTaskQueueRequest, PollWorkflowTaskQueueResponse, RespondWorkflowTaskCompletedRequest,
+    RespondWorkflowTaskCompletedResponse, StartWorkflowExecutionRequest, StartWorkflowExecutionResponse,
+    TerminateWorkflowExecutionRequest, TerminateWorkflowExecutionResponse,
 };
 use tokio::time::{Instant, sleep, timeout};
 use tonic::transport::{Channel, Endpoint};
@@ -30,7 +31,7 @@ const BETWEEN_LOOKS: Duration = Duration::from_millis(50);
 const CALL: Duration = Duration::from_secs(20);
 const QUEUE: &str = "disk";
 /// Of each start, and not compressible.
-const INPUT_BYTES: usize = 64 << 10;
+pub(crate) const INPUT_BYTES: usize = 64 << 10;
 
 /// A file system in memory with a fixed size. It can be full like any other.
 pub(crate) struct SmallDisk {
@@ -64,6 +65,12 @@ impl SmallDisk {
 
     pub(crate) fn free(&self) -> u64 {
         storage::Volume::space(&storage::Directory::new(self.path())).unwrap().unwrap().free
+    }
+
+    /// Files that go meanwhile are left out.
+    pub(crate) fn state_bytes(&self) -> u64 {
+        let files = std::fs::read_dir(self.data().join("state")).unwrap();
+        files.filter_map(|file| file.ok()?.metadata().ok()).map(|file| file.len()).sum()
     }
 
     /// A file of somebody else that takes room until only `free` bytes are left. Replaces
@@ -254,6 +261,14 @@ impl Server {
             ..TerminateWorkflowExecutionRequest::default()
         };
         self.call("TerminateWorkflowExecution", request).await.map(|_: TerminateWorkflowExecutionResponse| ())
+    }
+
+    pub(crate) async fn delete(&self, workflow_id: &str) -> Result<(), Status> {
+        let request = DeleteWorkflowExecutionRequest {
+            namespace: "default".to_owned(),
+            workflow_execution: execution(workflow_id),
+        };
+        self.call("DeleteWorkflowExecution", request).await.map(|_: DeleteWorkflowExecutionResponse| ())
     }
 
     pub(crate) async fn poll(&self) -> Result<Vec<u8>, Status> {

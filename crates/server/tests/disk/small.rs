@@ -1,5 +1,7 @@
 //! Real small file systems that fill up, under the real binary.
 
+use std::io::{Write as _, read_to_string};
+use std::net::TcpStream;
 use std::time::Duration;
 
 use prost::Message as _;
@@ -10,7 +12,7 @@ use tokio::time::{Instant, sleep};
 use tonic::{Code, Status};
 use tonic_health::pb::health_check_response::ServingStatus::{NotServing, Serving};
 
-use crate::process::{Server, SmallDisk};
+use crate::process::{INPUT_BYTES, Server, SmallDisk};
 
 const WORKFLOWS: &str = "temporal.api.workflowservice.v1.WorkflowService";
 const OPERATORS: &str = "temporal.api.operatorservice.v1.OperatorService";
@@ -124,6 +126,50 @@ async fn a_full_disk_refuses_and_serves_again_by_itself() {
     let server = Server::ready(&disk, &[]).await;
     all_are_there(&server, &begun).await;
     assert_eq!(server.listed().await, begun.len());
+    server.kill();
+}
+
+async fn until(what: &str, is_so: impl Fn() -> bool) {
+    let deadline = Instant::now() + PATIENCE;
+    while !is_so() {
+        assert!(Instant::now() < deadline, "waited in vain until {what}");
+        sleep(Duration::from_millis(100)).await;
+    }
+}
+
+fn garbage_bytes(metrics_port: u16) -> u64 {
+    let mut stream = TcpStream::connect(("127.0.0.1", metrics_port)).unwrap();
+    stream.write_all(b"GET /metrics HTTP/1.1\r\nHost: node\r\nConnection: close\r\n\r\n").unwrap();
+    let page = read_to_string(stream).unwrap();
+    let line = page.lines().find(|line| line.starts_with("perpetuo_store_garbage_bytes"));
+    line.map_or(0, |line| line.rsplit(' ').next().unwrap().parse().unwrap())
+}
+
+/// Neither a checkpoint nor a cleaning would be due on a disk with room.
+#[tokio::test(flavor = "multi_thread")]
+async fn what_is_deleted_on_a_full_disk_is_given_back() {
+    let (disk, port, input) = (SmallDisk::new(DISK), base::free_port().unwrap(), INPUT_BYTES as u64);
+    let server = Server::ready(&disk, &["--metrics-port", &port.to_string()]).await;
+    let begun: Vec<_> = (0..100).map(|number| format!("w{number}")).collect();
+    for workflow_id in &begun {
+        server.begin(workflow_id).await.unwrap();
+    }
+    disk.fill_until(DISK / 5 * MIB);
+    until("the inputs are in files", || disk.state_bytes() >= 100 * input).await;
+    let tenth = |which: usize| begun.iter().skip(which).step_by(10);
+    for workflow_id in tenth(0) {
+        server.delete(workflow_id).await.unwrap();
+    }
+    until("the garbage is told", || garbage_bytes(port) >= 3 * input).await;
+    for workflow_id in (1..4).flat_map(tenth) {
+        server.delete(workflow_id).await.unwrap();
+    }
+    until("room is given back", || disk.state_bytes() < 90 * input).await;
+    server.kill();
+    disk.make_room();
+    let server = Server::ready(&disk, &[]).await;
+    all_are_there(&server, &(4..10).flat_map(tenth).cloned().collect::<Vec<_>>()).await;
+    assert!(!server.has(&begun[0]).await);
     server.kill();
 }
 
