@@ -6,13 +6,12 @@ A node is filled with 1 GB of workflows that wait for a worker. Then it does sma
 the build BEFORE, or else with a node that was not filled.
 """
 
-import pathlib
 from functools import partial
 
 from aging import exactly
 from copies import new_copy
 from loads import bench
-from processes import settle, thread_seconds, written_bytes
+from processes import settle, state_bytes, thread_seconds, written_bytes
 from servers import Cluster
 from turns import command_line, take_turns, tell
 
@@ -41,7 +40,7 @@ def run(binary: str, server: str, input_bytes: int) -> dict:
             "CPU ms each": report["server_cpu_ms_each"],
             "per second": report["per_second"],
             "p99 ms": report["latency_ms"]["p99"],
-            "MB of state at the end": sum(file.stat().st_size for file in pathlib.Path(folder).rglob("*.sst")) / 1e6,
+            "MB of state at the end": state_bytes(folder) / 1e6,
         }
 
 

@@ -1,5 +1,6 @@
 """What Linux tells of processes of this machine."""
 
+import contextlib
 import os
 import pathlib
 import time
@@ -41,6 +42,15 @@ def written_bytes(path: str) -> int:
     """By all, to the device that has `path`. What Linux counts for a process can be a hundred times as much."""
     device = os.stat(path).st_dev
     return int(pathlib.Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat").read_text().split()[6]) * 512
+
+
+def state_bytes(folder: str) -> int:
+    """Of the sorted files of all nodes in it. They come and go meanwhile."""
+    total = 0
+    for file in pathlib.Path(folder).rglob("*.sst"):
+        with contextlib.suppress(FileNotFoundError):
+            total += file.stat().st_size
+    return total
 
 
 def settle(pids: list[int]) -> tuple[int, float]:

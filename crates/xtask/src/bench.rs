@@ -31,6 +31,8 @@ pub(crate) enum Part {
     Closed,
     /// A node that is older than its retention, and removes as many workflows as come.
     Steady,
+    /// A node that has filled its disk, until retention removes a part. Needs root.
+    Full,
     /// A store that is larger than the memory.
     Cold,
     /// Timers, schedules and removals that are all due at once.
@@ -91,17 +93,13 @@ pub(crate) fn bench(parts: &[Part], pairs: u32, binary: Option<PathBuf>) -> Resu
             Part::Shards => ("shards.py", None),
             Part::Shapes => ("shapes.py", Some(e2e::go_build("./shapes")?.into())),
             Part::Closed => {
-                shell::need("faketime", "--version", &["faketime"])?;
                 shell::say(&format!("its chart will be in {}", charts.display()));
                 ("aging.py", Some("closed".into()))
             }
             Part::Steady => ("steady.py", None),
-            Part::Cold => {
-                shell::need("faketime", "--version", &["faketime"])?;
-                ("cold.py", None)
-            }
+            Part::Full => ("full.py", None),
+            Part::Cold => ("cold.py", None),
             Part::Floods => {
-                shell::need("faketime", "--version", &["faketime"])?;
                 shell::need("curl", "--version", &["curl"])?;
                 ("floods.py", None)
             }
@@ -127,6 +125,9 @@ pub(crate) fn bench(parts: &[Part], pairs: u32, binary: Option<PathBuf>) -> Resu
             }
             Part::Open => ("aging.py", Some("open".into())),
         };
+        if matches!(part, Part::Closed | Part::Full | Part::Cold | Part::Floods) {
+            shell::need("faketime", "--version", &["faketime"])?;
+        }
         let needs_sdk = matches!(part, Part::Callers | Part::Chains | Part::Searches);
         let mut python = Command::new(if needs_sdk { e2e::python_environment()? } else { "python3".into() });
         python.arg(shell::root().join("e2e/python").join(script)).arg(&binary).arg(pairs.to_string()).args(argument);
