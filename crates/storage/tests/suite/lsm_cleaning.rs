@@ -120,6 +120,18 @@ fn the_few_runs_that_stay_do_not_keep_a_file_each() {
 }
 
 #[test]
+fn a_file_that_hides_rows_of_many_is_not_read_again_for_each() {
+    let mut store = Store::new();
+    (0..6).for_each(|file| store.add((file..6000).step_by(6 + 1)).flush());
+    let (read, used) = (store.disk.read_bytes(), store.disk.used());
+    store.add((0..6000).filter(|run| run % 19 != 0)).flush();
+    assert!(store.disk.used() < used * 5 / 4);
+    // Twice for the merge. The rest is for samples, which are a large part of such small files.
+    let times = (store.disk.read_bytes() - read) as f64 / used as f64;
+    assert!(times < 5.0, "{times}");
+}
+
+#[test]
 fn a_disk_that_the_store_has_filled_gets_room_from_its_oldest_runs() {
     let mut store = Store::new();
     store.disk.set_capacity(Some(16_000_000));

@@ -26,6 +26,8 @@ const LEFT_BYTES: u64 = 256 << 20;
 const SHARE_AT_EASE: f64 = 0.875;
 const SHARE_LITTERED: f64 = 0.5;
 const SHARE_FULL: f64 = 0.25;
+/// With so much of that share a file is cleaned along with its neighbour.
+const NEARLY: f64 = 0.8;
 /// A merge that had no room is tried again after so many flushes, even if nothing seems to have changed.
 const SETBACK_FLUSHES: u32 = 64;
 
@@ -152,11 +154,20 @@ fn counted(file: &Size) -> u64 {
     file.live().max(SMALL_BYTES)
 }
 
-/// The file that gives back most for what it costs. Small ones below it go along, or what is left of each would stay a file.
+/// The file that gives back most for what it costs, and neighbours that go along.
 fn choose_to_clean(files: &[Size], limits: Limits) -> Option<Range<usize>> {
     let worthy = (0..files.len()).filter(|&at| files[at].share() >= limits.share_min && limits.allow(&files[at..=at]));
-    let at = worthy.max_by(|&one, &other| files[one].share().total_cmp(&files[other].share()))?;
-    let limits = limits.up_to(files[at].live() + files[at].garbage / FANOUT as u64);
-    let last = (at..files.len()).take_while(|&last| limits.allow(&files[at..=last])).last()?;
-    Some(at..last + 1)
+    let best = worthy.max_by(|&one, &other| files[one].share().total_cmp(&files[other].share()))?;
+    let limits = limits.up_to(limits.file_bytes_max.min(limits.written_max / 2));
+    // What hides their rows is most often side by side in the same blocks, which each would read again.
+    let is_nearly_due = |at: usize| files[at].share() >= NEARLY * limits.share_min;
+    let first =
+        (0..best).rev().take_while(|&at| is_nearly_due(at) && limits.allow(&files[at..=best])).last().unwrap_or(best);
+    // Small ones below, too, or what is left of each cleaning would stay a file.
+    let mut small_bytes = 0;
+    let older = (best + 1..files.len()).take_while(|&at| {
+        small_bytes += if is_nearly_due(at) { 0 } else { files[at].live() };
+        small_bytes <= files[best].garbage / FANOUT as u64 && limits.allow(&files[first..=at])
+    });
+    Some(first..older.last().unwrap_or(best) + 1)
 }

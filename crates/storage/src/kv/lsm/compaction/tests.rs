@@ -101,8 +101,13 @@ fn a_setback_ends_with_more_room_or_less_to_keep_or_time() {
 fn a_file_is_cleaned_sooner_when_the_store_is_littered_or_the_disk_full() {
     let on = |sixteenths: [u64; 3], total| chosen(&sixteenths.map(littered), total);
     assert_eq!([on([0, 13, 0], VAST), on([0, 14, 0], VAST)], [None, Some(1..2)]);
-    assert_eq!([on([7, 9, 7], VAST), on([8, 9, 7], VAST)], [None, Some(1..2)]);
+    assert_eq!([on([7, 9, 7], VAST), on([6, 12, 6], VAST)], [None, Some(1..2)]);
     assert_eq!([on([0, 3, 0], 4 * FLUSH_BYTES), on([0, 4, 0], 4 * FLUSH_BYTES)], [None, Some(1..2)]);
+}
+
+#[test]
+fn neighbours_that_are_nearly_due_go_along() {
+    assert_eq!(chosen(&[0, 0, 0, 11, 12, 14, 13, 11].map(littered), VAST), Some(4..7));
 }
 
 #[test]
