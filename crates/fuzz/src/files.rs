@@ -104,7 +104,7 @@ fn value(row: u32) -> Vec<u8> {
 
 fn state_config() -> LsmConfig {
     let prefixes = PrefixExtractor { name: "fuzz", prefix_of: |key| key.get(..3), ..PrefixExtractor::NONE };
-    LsmConfig { memtable_bytes: 16 << 10, cache_bytes: 1 << 20, has_thread: false, prefixes }
+    LsmConfig { memtable_bytes: 16 << 10, cache_bytes: 1 << 20, has_thread: false, prefixes, ..LsmConfig::default() }
 }
 
 fn written_state() -> &'static MemoryDisk {

@@ -12,7 +12,7 @@ use anyhow::Context as _;
 use history::{VisibleRows, VisibleRun};
 use prost::Message as _;
 use prost_types::Timestamp;
-use storage::{Batch, Engine};
+use storage::{Batch, DiskReserve, Engine};
 use temporalio_protos::temporal::api::common::v1::{Payload, SearchAttributes, WorkflowType};
 use temporalio_protos::temporal::api::enums::v1::WorkflowExecutionStatus;
 use temporalio_protos::temporal::api::workflow::v1::WorkflowExecutionInfo;
@@ -35,8 +35,9 @@ fn main() -> anyhow::Result<()> {
         anyhow::bail!("usage: rows DATA_DIRECTORY NAMESPACE_ID ROWS");
     };
     let rows: u64 = rows.replace('_', "").parse().context("ROWS is a number")?;
-    let kv = storage::open_kv(Engine::Lsm, &Path::new(directory).join("state"), history::PREFIXES)
-        .context("cannot open the store")?;
+    let kv =
+        storage::open_kv(Engine::Lsm, &Path::new(directory).join("state"), history::PREFIXES, DiskReserve::Automatic)
+            .context("cannot open the store")?;
     for first in (0..rows).step_by(BATCH_ROWS as usize) {
         let mut batch = Batch::default();
         for number in first..(first + BATCH_ROWS).min(rows) {

@@ -148,11 +148,11 @@ const MEMORY_SEGMENT_BYTES: u64 = 1 << 20;
 const SEGMENT_BYTES_MIN: u64 = 4 << 20;
 
 impl Seams {
-    /// The machine's own clock, network and (unless in memory) disk.
-    pub async fn system(data: &Data) -> anyhow::Result<Self> {
+    /// The machine's own clock, network and (unless in memory) disk. `reserve` is [`Options::disk_reserve`].
+    pub async fn system(data: &Data, reserve: DiskReserve) -> anyhow::Result<Self> {
         match data {
             Data::Memory => Ok(Self::in_memory()),
-            Data::Directory { path, engine } => Self::in_directory(path, *engine).await,
+            Data::Directory { path, engine } => Self::in_directory(path, *engine, reserve).await,
         }
     }
 
@@ -170,11 +170,11 @@ impl Seams {
         }
     }
 
-    async fn in_directory(path: &Path, engine: Engine) -> anyhow::Result<Self> {
+    async fn in_directory(path: &Path, engine: Engine, reserve: DiskReserve) -> anyhow::Result<Self> {
         let (wal, state) = (path.join("wal"), path.join("state"));
         std::fs::create_dir_all(&wal).with_context(|| format!("cannot create {}", wal.display()))?;
         let disk = lock(&wal).await.with_context(|| format!("cannot open {}", wal.display()))?;
-        let kv = open_kv(engine, &state).await?;
+        let kv = open_kv(engine, &state, reserve).await?;
         let (wal, state) = (Directory::new(&wal), Directory::new(&state));
         let config = wal_config(&wal)?;
         let volumes: Vec<Arc<dyn Volume>> = vec![Arc::new(wal), Arc::new(state)];
@@ -207,11 +207,11 @@ async fn lock(path: &Path) -> std::io::Result<RealDisk> {
 }
 
 /// The engine has a lock of its own, which a dying process may hold a moment longer.
-async fn open_kv(engine: Engine, path: &Path) -> anyhow::Result<Arc<dyn Kv>> {
+async fn open_kv(engine: Engine, path: &Path, reserve: DiskReserve) -> anyhow::Result<Arc<dyn Kv>> {
     std::fs::create_dir_all(path).with_context(|| format!("cannot create {}", path.display()))?;
     let deadline = Instant::now() + LOCK_WAIT_MAX;
     loop {
-        match storage::open_kv(engine, path, history::PREFIXES) {
+        match storage::open_kv(engine, path, history::PREFIXES, reserve) {
             Err(KvError::Locked) if Instant::now() < deadline => {}
             result => return result.with_context(|| format!("cannot open the state in {}", path.display())),
         }

@@ -10,7 +10,7 @@ use anyhow::{Context as _, bail, ensure};
 use cluster::recover::{self, Plan, Report};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use storage::{Kv, StoreId, Wal};
+use storage::{DiskReserve, Kv, StoreId, Wal};
 
 use crate::assembly::{Data, Seams};
 use crate::exit::Verdict;
@@ -224,7 +224,9 @@ impl Store {
     async fn open(directory: &Path, engine: EngineName) -> anyhow::Result<Self> {
         ensure!(directory.join("wal").is_dir(), "{} is no data directory of a node", directory.display());
         let data = Data::Directory { path: directory.to_owned(), engine: engine.engine() };
-        let seams = Seams::system(&data).await.context("is the node still running? It has to be stopped")?;
+        let seams = Seams::system(&data, DiskReserve::Automatic)
+            .await
+            .context("is the node still running? It has to be stopped")?;
         // Not used: a directory without a store is refused below.
         let mint = StoreId(seams.entropy.bytes());
         let wal = storage::open_pair(seams.disk, seams.wal, &*seams.kv, mint).context("cannot open the data")?;

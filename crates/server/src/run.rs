@@ -124,7 +124,7 @@ pub(crate) async fn start(config: Config, clock: Arc<SteadyClock>) -> anyhow::Re
         None => None,
     };
     let archives = archives::open(&config.archives)?;
-    let seams = assembly::Seams { net, clock, archives, ..assembly::Seams::system(&data).await? };
+    let seams = assembly::Seams { net, clock, archives, ..assembly::Seams::system(&data, options.disk_reserve).await? };
     let founding = options.founding.clone();
     let starting = assembly::start(options, seams);
     let running = match (founding, &mut admin) {

@@ -7,12 +7,19 @@ use std::time::Duration;
 use base::Planted;
 use bytes::Bytes;
 use server::assembly::Options;
-use storage::{Ahead, Batch, Kv, KvError, KvSnapshot, LsmConfig, LsmKv, MemoryDisk, MemoryKv, Pairs, Scan};
+use storage::{
+    Ahead, Batch, DiskReserve, Kv, KvError, KvSnapshot, LsmConfig, LsmKv, MemoryDisk, MemoryKv, Pairs, Scan,
+};
 use tokio::time::Instant;
 
 /// Small, so that a short run writes files and merges them.
-const CONFIG: LsmConfig =
-    LsmConfig { memtable_bytes: 256 << 10, cache_bytes: 1 << 20, has_thread: false, prefixes: history::PREFIXES };
+const CONFIG: LsmConfig = LsmConfig {
+    memtable_bytes: 256 << 10,
+    cache_bytes: 1 << 20,
+    has_thread: false,
+    prefixes: history::PREFIXES,
+    reserve: DiskReserve::Automatic,
+};
 
 /// Clones are the same store. It outlives the processes that open it.
 #[derive(Clone)]

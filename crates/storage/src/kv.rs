@@ -14,6 +14,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::disk::RealDisk;
+use crate::space::DiskReserve;
 
 pub use lsm::{LsmConfig, LsmKv, PrefixExtractor};
 pub use memory::MemoryKv;
@@ -244,15 +245,20 @@ pub enum Engine {
 }
 
 /// Opens or creates the store in `directory` (unused by [`Engine::Memory`]). `prefixes` change what reads cost,
-/// never what they find.
-pub fn open_kv(engine: Engine, directory: &Path, prefixes: PrefixExtractor) -> Result<Arc<dyn Kv>, KvError> {
+/// never what they find. Garbage goes sooner where little more than the `reserve` is free.
+pub fn open_kv(
+    engine: Engine,
+    directory: &Path,
+    prefixes: PrefixExtractor,
+    reserve: DiskReserve,
+) -> Result<Arc<dyn Kv>, KvError> {
     Ok(match engine {
         Engine::Lsm => {
             let disk = RealDisk::open(directory).map_err(|error| match error.kind() {
                 io::ErrorKind::WouldBlock => KvError::Locked,
                 _ => KvError::of_io(&error),
             })?;
-            Arc::new(LsmKv::open(Arc::new(disk), LsmConfig { prefixes, ..LsmConfig::default() })?)
+            Arc::new(LsmKv::open(Arc::new(disk), LsmConfig { prefixes, reserve, ..LsmConfig::default() })?)
         }
         Engine::Sled => Arc::new(sled::SledKv::open(directory)?),
         Engine::Memory => Arc::new(MemoryKv::new()),

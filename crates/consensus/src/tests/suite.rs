@@ -10,7 +10,7 @@ use openraft::StorageError;
 use openraft::entry::RaftEntry as _;
 use openraft::storage::{RaftLogReader as _, RaftLogStorageExt as _};
 use openraft::testing::log::{StoreBuilder, Suite};
-use storage::{Engine, MemoryDisk, PrefixExtractor, RealDisk, Wal, open_kv};
+use storage::{DiskReserve, Engine, MemoryDisk, PrefixExtractor, RealDisk, Wal, open_kv};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
@@ -61,7 +61,7 @@ impl StoreBuilder<TypeConfig, Log, Machine, Guard> for Builder {
             None => Wal::open(Arc::new(MemoryDisk::new()), wal_config()).unwrap(),
         };
         let writer = Some(wal.spawn_writer_thread().unwrap());
-        let kv = open_kv(self.engine, &path("kv"), PrefixExtractor::NONE).unwrap();
+        let kv = open_kv(self.engine, &path("kv"), PrefixExtractor::NONE, DiskReserve::Automatic).unwrap();
         let store = Store::open(GROUP, kv, vec![range()], None).unwrap();
         let log = Log::new(wal.group(GROUP), Arc::clone(&store.copies), 1 << 20);
         Ok((Guard { wal, writer }, log, Machine::new(store, Arc::default(), CancellationToken::new().drop_guard())))

@@ -29,11 +29,12 @@ mod survey;
 use std::io;
 use std::ops::Bound;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::sync::{
     Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, TryLockError,
 };
 use std::thread::{self, JoinHandle};
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -48,8 +49,9 @@ use self::prefetch::prefetch;
 pub use self::prefix::PrefixExtractor;
 use super::{Ahead, Batch, Kv, KvError, KvSnapshot, Op, Pairs, Scan};
 use crate::disk::{Disk, blocking};
+use crate::space::DiskReserve;
 
-/// How the engine uses memory and threads.
+/// How the engine uses memory, threads and its disk.
 #[derive(Clone, Copy, Debug)]
 pub struct LsmConfig {
     /// Rows in memory are flushed by the engine itself when nobody has asked for a
@@ -59,12 +61,20 @@ pub struct LsmConfig {
     /// Whether files are merged by a thread of the engine, or by who asks for a checkpoint.
     pub has_thread: bool,
     pub prefixes: PrefixExtractor,
+    /// That of the node, which refuses work when less is free: garbage has to go before.
+    pub reserve: DiskReserve,
 }
 
 impl Default for LsmConfig {
     fn default() -> Self {
-        // Well above what the log makes between two checkpoints: else each would follow a flush, and write next to nothing.
-        Self { memtable_bytes: 160 << 20, cache_bytes: 32 << 20, has_thread: true, prefixes: PrefixExtractor::NONE }
+        Self {
+            // Well above what the log makes between two checkpoints: else each would follow a flush, and write next to nothing.
+            memtable_bytes: 160 << 20,
+            cache_bytes: 32 << 20,
+            has_thread: true,
+            prefixes: PrefixExtractor::NONE,
+            reserve: DiskReserve::Automatic,
+        }
     }
 }
 
@@ -72,6 +82,8 @@ impl Default for LsmConfig {
 const SEALED_MAX: usize = 16;
 /// Of rows, between two looks of a merge at what goes on around it.
 const LOOK_UP_BYTES: usize = 1 << 20;
+/// Between two looks at what is free, while there is no flush.
+const ROOM_INTERVAL: Duration = Duration::from_secs(1);
 /// Deletions of the active memtable that are copied at first, beside the rows that a page needs.
 const PAGE_SLACK_ROWS: usize = 32;
 
@@ -459,7 +471,9 @@ impl Shared {
     /// The thread of the engine.
     fn work(&self, flushes: Receiver<()>) {
         let _last_words = LastWords(self);
-        for () in flushes {
+        let mut free = self.space().free;
+        while self.wait_for_work(&flushes, free) {
+            free = self.space().free;
             let unflushed = self.read().version.sealed_bytes();
             if unflushed >= self.config.memtable_bytes
                 && let Err(error) = self.flush()
@@ -467,6 +481,18 @@ impl Shared {
                 self.fail(&error);
             }
             self.merge_all();
+        }
+    }
+
+    /// Until a flush, or until an eighth more or less is free than `was_free`: others take room and give it, too, and a node
+    /// that refuses work may have nothing to flush. False once the store is closed.
+    fn wait_for_work(&self, flushes: &Receiver<()>, was_free: u64) -> bool {
+        loop {
+            match flushes.recv_timeout(ROOM_INTERVAL) {
+                Err(RecvTimeoutError::Timeout) if self.space().free.abs_diff(was_free) <= was_free / 8 => {}
+                Ok(()) | Err(RecvTimeoutError::Timeout) => return true,
+                Err(RecvTimeoutError::Disconnected) => return false,
+            }
         }
     }
 

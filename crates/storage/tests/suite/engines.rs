@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use storage::{Engine, Kv, MemoryKv, PrefixExtractor, open_kv};
+use storage::{DiskReserve, Engine, Kv, MemoryKv, PrefixExtractor, open_kv};
 
 pub(crate) const ENGINES: [Engine; 3] = [Engine::Lsm, Engine::Sled, Engine::Memory];
 /// Of the keys in these tests some have none, and of the deleted ranges some are within one.
@@ -55,7 +55,7 @@ impl Store {
                 self.memory.power_cut(0);
                 Arc::new(self.memory.clone())
             }
-            engine => open_kv(engine, &self.path, PREFIXES).unwrap(),
+            engine => open_kv(engine, &self.path, PREFIXES, DiskReserve::Automatic).unwrap(),
         });
     }
 }

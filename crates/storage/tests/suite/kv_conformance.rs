@@ -3,7 +3,7 @@
 use std::ops::Bound;
 
 use bytes::Bytes;
-use storage::{Batch, Engine, Kv, Scan};
+use storage::{Batch, DiskReserve, Engine, Kv, Scan};
 
 use crate::engines::{ENGINES, PREFIXES, Store};
 
@@ -272,7 +272,7 @@ fn a_damaged_sled_store_asks_to_be_reinstalled() {
     store.close();
     let db = std::fs::OpenOptions::new().write(true).open(store.path().join("db")).unwrap();
     db.set_len(0).unwrap();
-    match storage::open_kv(Engine::Sled, store.path(), PREFIXES) {
+    match storage::open_kv(Engine::Sled, store.path(), PREFIXES, DiskReserve::Automatic) {
         Err(storage::KvError::Damaged(_)) => {}
         Err(other) => panic!("{other}"),
         Ok(_) => panic!("it opened"),

@@ -6,15 +6,20 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use storage::{Batch, Disk, Kv, KvError, LsmConfig, LsmKv, MemoryDisk, Op, OpenMode, Scan};
+use storage::{Batch, Disk, DiskReserve, Kv, KvError, LsmConfig, LsmKv, MemoryDisk, Op, OpenMode, Scan};
 
 use crate::engines::PREFIXES;
 use crate::random::Random;
 
 type State = BTreeMap<Bytes, Bytes>;
 
-const CONFIG: LsmConfig =
-    LsmConfig { memtable_bytes: 60_000, cache_bytes: 1 << 20, has_thread: false, prefixes: PREFIXES };
+const CONFIG: LsmConfig = LsmConfig {
+    memtable_bytes: 60_000,
+    cache_bytes: 1 << 20,
+    has_thread: false,
+    prefixes: PREFIXES,
+    reserve: DiskReserve::Automatic,
+};
 const KEYS: u64 = 40;
 const STEPS: u64 = 60;
 

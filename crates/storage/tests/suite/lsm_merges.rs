@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
+use std::time::Duration;
 
 use storage::{Batch, Disk, Kv, LsmConfig, LsmKv, MemoryDisk, Scan};
 
@@ -10,6 +11,7 @@ use crate::random::Random;
 
 const ROW_BYTES: usize = 64 << 10;
 const MB: u64 = 1 << 20;
+const PATIENCE: Duration = Duration::from_secs(60);
 
 /// With 40 MB in one file, under the keys `[0..160, 0..4]`.
 fn filled(disk: &MemoryDisk, gate: Option<(Sender<()>, Receiver<()>)>) -> (LsmKv, Receiver<Removal>) {
@@ -51,23 +53,37 @@ fn a_merge_that_does_not_fit_is_not_begun_and_holds_up_no_other() {
     assert_eq!((disk.used() / MB, rows(&kv)), (5, 80 + 20));
 }
 
-#[test]
-fn one_whose_room_is_taken_meanwhile_leaves_some() {
-    let disk = MemoryDisk::new();
+/// A merge has begun, and half of its room is taken.
+fn cramped(disk: &MemoryDisk) -> (LsmKv, Receiver<Removal>) {
     let ((begins, begun), (go_on, waits)) = (channel(), channel());
-    let (kv, removed) = filled(&disk, Some((begins, waits)));
+    let (kv, removed) = filled(disk, Some((begins, waits)));
     let used = disk.used();
     disk.set_capacity(Some(used + 24 * MB));
     flush(&kv, |batch| batch.delete_range(vec![0], vec![100]));
     begun.recv().unwrap();
     disk.set_capacity(Some(used + 12 * MB));
     go_on.send(()).unwrap();
+    (kv, removed)
+}
+
+#[test]
+fn one_whose_room_is_taken_meanwhile_leaves_some() {
+    let (kv, removed) = cramped(&MemoryDisk::new());
     let Removal { bytes, free } = removed.recv().unwrap();
     assert!(bytes < 12 * MB && free > Some(MB), "given up with {bytes}, when {free:?} were free");
     assert_eq!(rows(&kv), 240);
     flush(&kv, |batch| batch.delete_range(vec![100], vec![140]));
     assert!(removed.iter().any(|file| file.bytes > 40 * MB));
     assert_eq!(rows(&kv), 80);
+}
+
+#[test]
+fn room_that_others_give_is_used_without_a_flush() {
+    let disk = MemoryDisk::new();
+    let (_kv, removed) = cramped(&disk);
+    assert!(removed.recv().unwrap().bytes < 12 * MB);
+    disk.set_capacity(Some(100 * MB));
+    assert!(removed.recv_timeout(PATIENCE).expect("it is tried again").bytes > 40 * MB);
 }
 
 #[test]

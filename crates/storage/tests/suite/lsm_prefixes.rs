@@ -19,7 +19,8 @@ const ALONE: u8 = 100;
 
 /// Without a cache.
 fn open(disk: &MemoryDisk, prefixes: PrefixExtractor) -> LsmKv {
-    let config = LsmConfig { memtable_bytes: 1 << 20, cache_bytes: 0, has_thread: false, prefixes };
+    let config =
+        LsmConfig { memtable_bytes: 1 << 20, cache_bytes: 0, has_thread: false, prefixes, ..LsmConfig::default() };
     LsmKv::open(Arc::new(disk.clone()), config).unwrap()
 }
 

@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use storage::{Batch, Engine, Kv, MetaKey, RealDisk, Scan, Wal, WalConfig, open_kv};
+use storage::{Batch, DiskReserve, Engine, Kv, MetaKey, RealDisk, Scan, Wal, WalConfig, open_kv};
 
 use crate::engines::PREFIXES;
 use crate::random::Random;
@@ -155,7 +155,7 @@ fn kv_value(number: u64) -> Bytes {
 
 /// Each batch adds one value, drops the one that is too old, and counts.
 fn write_kv(engine: Engine, directory: &Path) {
-    let kv = open_kv(engine, directory, PREFIXES).unwrap();
+    let kv = open_kv(engine, directory, PREFIXES, DiskReserve::Automatic).unwrap();
     let start = number_at(&*kv, b"count");
     for number in start + 1..start + STEPS_MAX {
         let mut batch = Batch::default();
@@ -176,7 +176,7 @@ fn check_kv(role: &str, engine: Engine) {
     for round in 0..5 {
         let acknowledged = kill_after(role, directory.path(), 1 + random.below(30));
         let durable = acknowledged.last().unwrap()[0];
-        let kv = open_kv(engine, directory.path(), PREFIXES).unwrap();
+        let kv = open_kv(engine, directory.path(), PREFIXES, DiskReserve::Automatic).unwrap();
         let count = number_at(&*kv, b"count");
         assert!(count >= durable, "{role}, round {round}: {count} batches of {durable}");
         let pairs = kv.scan(&Scan::prefix("log/", usize::MAX)).unwrap();

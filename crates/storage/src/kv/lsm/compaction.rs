@@ -49,6 +49,11 @@ impl Size {
         self.bytes - self.garbage
     }
 
+    /// The same if the estimate is off by an eighth, which is nearly three times its standard error.
+    fn live_max(self) -> u64 {
+        self.bytes - self.garbage.saturating_sub(self.bytes / 8)
+    }
+
     fn share(self) -> f64 {
         self.garbage as f64 / self.bytes as f64
     }
@@ -66,9 +71,10 @@ pub(super) struct Limits {
 }
 
 impl Limits {
-    pub(super) fn new(store: Size, Space { free, total }: Space) -> Self {
+    pub(super) fn new(store: Size, Space { free, total }: Space, reserve: DiskReserve) -> Self {
         let free_min = LEFT_BYTES.min(free / 4);
-        let spare = free.saturating_sub(DiskReserve::Automatic.ample_again(total));
+        // Merges need room where the node keeps none, too.
+        let spare = free.saturating_sub(reserve.ample_again(total).max(DiskReserve::Automatic.ample_again(total)));
         // What others keep on the same disk is no part of it.
         let room = spare.saturating_add(store.bytes).max(1);
         let usual = if store.share() >= SHARE_LITTERED { SHARE_LITTERED } else { SHARE_AT_EASE };
@@ -93,28 +99,28 @@ impl Limits {
 
 /// A merge that should have had room had none. Each try writes about as much as is free, so that only smaller ones are made for now.
 pub(super) struct Setback {
-    written: u64,
+    merged: Size,
     free: u64,
     live: u64,
     flushes: u32,
 }
 
 impl Setback {
-    /// A merge that was to have `written` so much began when the `store` was so, and as much was `free`.
-    pub(super) fn new(written: u64, store: Size, free: u64) -> Self {
-        Self { written, free, live: store.live(), flushes: 0 }
+    /// The merge of `merged` began when the `store` was so, and as much was `free`.
+    pub(super) fn new(merged: Size, store: Size, free: u64) -> Self {
+        Self { merged, free, live: store.live(), flushes: 0 }
     }
 
     /// Of the merges that are made meanwhile. None is after one that seemed to need nothing.
     pub(super) fn written_max(&self) -> Option<u64> {
-        (self.written > 0).then_some(self.written / 2)
+        (self.merged.live() > 0).then_some(self.merged.live() / 2)
     }
 
-    /// Asked after each flush. It is when an eighth more is free, or an eighth less would have to be written; or when
+    /// Asked after each flush or change of room. It is when an eighth more is free, or an eighth less would have to be written; or when
     /// the merge surely fits, since somebody else had taken the room for a while.
     pub(super) fn is_over(&mut self, store: Size, free: u64) -> bool {
         self.flushes += 1;
-        let has_more_room = free >= self.free.saturating_add(self.free / 8) || free / 2 >= self.written;
+        let has_more_room = free >= self.free.saturating_add(self.free / 8) || free / 2 >= self.merged.live_max();
         has_more_room || store.live() <= self.live - self.live / 8 || self.flushes >= SETBACK_FLUSHES
     }
 }

@@ -38,7 +38,7 @@ impl Shared {
             let (store, space) = (Size::of_all(&sizes), self.space());
             metrics::STORE_GARBAGE_BYTES.set([], store.garbage as f64);
             let Some(written_max) = setback.as_ref().map_or(Some(u64::MAX), Setback::written_max) else { return };
-            let limits = Limits::new(store, space).up_to(written_max);
+            let limits = Limits::new(store, space, self.config.reserve).up_to(written_max);
             let Some(chosen) = compaction::choose(&sizes, limits) else {
                 if let Some(wanted) = compaction::choose(&sizes, limits.were_there_room()) {
                     let bytes = Size::of_all(&sizes[wanted]).live();
@@ -51,9 +51,10 @@ impl Shared {
                 Ok(()) => {}
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => return,
                 Err(error) if is_full(&error) => {
-                    let bytes = Size::of_all(&sizes[chosen]).live();
+                    let merged = Size::of_all(&sizes[chosen]);
+                    let bytes = merged.live();
                     tracing::warn!(%error, bytes, free = space.free, "files of the state cannot be merged for now");
-                    *setback = Some(Setback::new(bytes, store, space.free));
+                    *setback = Some(Setback::new(merged, store, space.free));
                 }
                 Err(error) if is_busy(&error) => {
                     return tracing::warn!(%error, "files of the state cannot be merged for now");
@@ -123,7 +124,7 @@ impl Shared {
     }
 
     /// Without a bound where the disk does not tell.
-    fn space(&self) -> Space {
+    pub(super) fn space(&self) -> Space {
         self.disk.space().ok().flatten().unwrap_or(Space { free: u64::MAX, total: u64::MAX })
     }
 }

@@ -18,8 +18,12 @@ fn littered(sixteenths: u64) -> Size {
 
 /// On a disk that has nothing else.
 fn chosen(files: &[Size], total: u64) -> Option<Range<usize>> {
+    chosen_with(DiskReserve::Automatic, files, total)
+}
+
+fn chosen_with(reserve: DiskReserve, files: &[Size], total: u64) -> Option<Range<usize>> {
     let store = Size::of_all(files);
-    choose(files, Limits::new(store, Space { free: total - store.bytes, total }))
+    choose(files, Limits::new(store, Space { free: total - store.bytes, total }, reserve))
 }
 
 #[derive(Default)]
@@ -90,11 +94,24 @@ fn neighbours_of_like_size_are_merged() {
 #[test]
 fn a_setback_ends_with_more_room_or_less_to_keep_or_time() {
     let flushes = |bytes, free| {
-        let mut setback = Setback::new(8000, file(8000), 800);
+        let mut setback = Setback::new(file(8000), file(8000), 800);
         (1..1000).find(|_| setback.is_over(file(bytes), free))
     };
     assert_eq!([flushes(8000, 900), flushes(7000, 800), flushes(7100, 899)], [1, 1, SETBACK_FLUSHES].map(Some));
-    assert!(Setback::new(400, file(8000), 800).is_over(file(8000), 800));
+    assert!(Setback::new(file(400), file(8000), 800).is_over(file(8000), 800));
+}
+
+#[test]
+fn a_merge_that_fits_only_by_its_estimate_is_not_tried_again_at_once() {
+    let merged = Size { bytes: 8000, garbage: 7900 };
+    assert!(!Setback::new(merged, merged, 800).is_over(merged, 800));
+}
+
+#[test]
+fn a_disk_is_full_by_the_reserve_of_the_node_or_else_by_the_automatic_one() {
+    let on =
+        |percent, flushes| chosen_with(DiskReserve::Percent(percent), &[0, 4, 0].map(littered), flushes * FLUSH_BYTES);
+    assert_eq!([on(0, 10), on(60, 10), on(0, 4)], [None, Some(1..2), Some(1..2)]);
 }
 
 #[test]
