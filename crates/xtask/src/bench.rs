@@ -1,4 +1,4 @@
-//! The comparisons of `docs/benchmarks.md`, one after the other, with the program that is shipped.
+//! The comparisons of `docs/benchmarks.md` and `docs/measurements.md`, one after the other, with the program that is shipped.
 
 use std::ffi::OsString;
 use std::fs;
@@ -67,6 +67,17 @@ pub(crate) enum Part {
     Open,
 }
 
+/// Those of `docs/benchmarks.md`.
+const GOALS: &[Part] = &[Part::Peers, Part::Limits, Part::Closed, Part::Steady, Part::Backlog, Part::Open, Part::Hot];
+
+pub(crate) fn chosen(named: &[Part], is_all: bool) -> &[Part] {
+    match named {
+        [] if is_all => Part::value_variants(),
+        [] => GOALS,
+        _ => named,
+    }
+}
+
 pub(crate) fn bench(parts: &[Part], pairs: u32, binary: Option<PathBuf>) -> Result<()> {
     let binary = binary.map_or_else(shell::release_binary, Ok)?;
     let binary = fs::canonicalize(&binary).with_context(|| format!("there is no {}", binary.display()))?;
@@ -76,7 +87,7 @@ pub(crate) fn bench(parts: &[Part], pairs: u32, binary: Option<PathBuf>) -> Resu
     fs::create_dir_all(&charts)?;
     shell::need("python3", "--version", &["python3"])?;
     let begun = shell::Stopwatch::start();
-    for part in if parts.is_empty() { Part::value_variants() } else { parts } {
+    for part in parts {
         shell::say(&format!("\n== {part:?}, after {begun}"));
         let (script, argument): (_, Option<OsString>) = match part {
             Part::Peers => {

@@ -87,10 +87,13 @@ enum Task {
         /// Plays only scenarios whose names begin like this, e.g. `start/cron`.
         only: Option<String>,
     },
-    /// Measures what `docs/benchmarks.md` compares. All of it takes more than an hour on two cores, which must be idle.
+    /// Measures what `docs/benchmarks.md` compares. That takes about two hours on two cores, which must be idle.
     Bench {
-        /// Only these.
+        /// These instead.
         parts: Vec<bench::Part>,
+        /// Also the parts of `docs/measurements.md`, which take hours more.
+        #[arg(long, conflicts_with = "parts")]
+        all: bool,
         /// How often both sides of each comparison run.
         #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
         pairs: u32,
@@ -132,7 +135,7 @@ fn main() -> anyhow::Result<()> {
         Task::Chaos { rest } => chaos::chaos(&rest),
         Task::Fuzz { target, minutes } => fuzz::fuzz(target, minutes),
         Task::Differential { record, against, only } => differential::differential(record, against, only),
-        Task::Bench { parts, pairs, binary } => bench::bench(&parts, pairs, binary),
+        Task::Bench { parts, all, pairs, binary } => bench::bench(bench::chosen(&parts, all), pairs, binary),
         Task::Formats => formats::record(),
         Task::Mixed { debug } => mixed::mixed(debug),
         Task::Dist { image, binary, pgo } => {
