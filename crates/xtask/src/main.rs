@@ -11,6 +11,7 @@ mod dist;
 mod e2e;
 mod formats;
 mod fuzz;
+mod links;
 mod mixed;
 mod pgo;
 mod shell;
@@ -33,7 +34,7 @@ enum Task {
     Verify,
     /// Formats the code and rewrites generated docs and expectations.
     Fix,
-    /// Asserts the import table, the file-length ratchet and the purity of the core.
+    /// Asserts the import table, the file-length ratchet, the purity of the core and the links between pages.
     Tidy,
     /// Real SDKs against real processes. Without names: all of them.
     E2e {

@@ -1,6 +1,6 @@
 //! Running other programs, and getting the ones that a bare machine lacks.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::thread::sleep;
 use std::time::Duration;
@@ -209,6 +209,25 @@ impl std::fmt::Display for Stopwatch {
         let seconds = self.0.elapsed().as_secs();
         write!(f, "{}:{:02} min", seconds / 60, seconds % 60)
     }
+}
+
+/// The files with this extension in a directory and below, by name. Not what is hidden, built or installed.
+pub(crate) fn sources(directory: &Path, extension: &str) -> Result<Vec<PathBuf>> {
+    let mut files = Vec::new();
+    for entry in std::fs::read_dir(directory).with_context(|| directory.display().to_string())? {
+        let path = entry?.path();
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        if name.starts_with('.') || name == "node_modules" || path.join("CACHEDIR.TAG").exists() || path == target() {
+            continue;
+        }
+        if path.is_dir() {
+            files.extend(sources(&path, extension)?);
+        } else if path.extension().is_some_and(|own| own == extension) {
+            files.push(path);
+        }
+    }
+    files.sort();
+    Ok(files)
 }
 
 #[cfg(test)]

@@ -1,15 +1,15 @@
 //! Rules of the code base that no compiler knows: who may import whom, how long a file
-//! may be, that the core stays pure, and that formats keep their meaning. Exceptions are listed here and may only shrink.
+//! may be, that the core stays pure, that formats keep their meaning, and that links lead somewhere.
+//! Exceptions are listed here and may only shrink.
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, bail};
 use serde_json::Value;
 
-use crate::{formats, shell};
+use crate::{formats, links, shell};
 
 /// Crate -> our crates it may depend on (style A).
 const IMPORTS: &[(&str, &[&str])] = &[
@@ -89,6 +89,7 @@ pub(crate) fn tidy() -> Result<()> {
     profiles(&mut problems)?;
     lengths(&mut problems)?;
     formats::check(&mut problems)?;
+    problems.extend(links::broken(&shell::root())?);
     if problems.is_empty() {
         shell::say("tidy: ok");
         return Ok(());
@@ -143,9 +144,7 @@ fn imports(problems: &mut Vec<String>) -> Result<()> {
 
 fn lengths(problems: &mut Vec<String>) -> Result<()> {
     let root = shell::root();
-    let mut files = Vec::new();
-    rust_files(&root.join("crates"), &mut files)?;
-    for file in files {
+    for file in shell::sources(&root.join("crates"), "rs")? {
         let relative = file.strip_prefix(&root)?.to_string_lossy().into_owned();
         let text = fs::read_to_string(&file)?;
         let lines = text.lines().count();
@@ -164,20 +163,6 @@ fn lengths(problems: &mut Vec<String>) -> Result<()> {
     let readme = fs::read_to_string(root.join("README.md")).context("README.md")?;
     if readme.lines().count() > README_LINES_MAX {
         problems.push(format!("README.md has more than {README_LINES_MAX} lines"));
-    }
-    Ok(())
-}
-
-fn rust_files(directory: &Path, files: &mut Vec<PathBuf>) -> Result<()> {
-    let mut entries: Vec<_> = fs::read_dir(directory)?.collect::<Result<_, _>>()?;
-    entries.sort_by_key(fs::DirEntry::path);
-    for entry in entries {
-        let path = entry.path();
-        if path.is_dir() {
-            rust_files(&path, files)?;
-        } else if path.extension().is_some_and(|extension| extension == "rs") {
-            files.push(path);
-        }
     }
     Ok(())
 }
