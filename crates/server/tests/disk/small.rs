@@ -145,16 +145,25 @@ fn garbage_bytes(metrics_port: u16) -> u64 {
     line.map_or(0, |line| line.rsplit(' ').next().unwrap().parse().unwrap())
 }
 
-/// Neither a checkpoint nor a cleaning would be due on a disk with room, nor on this one by the automatic reserve.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_deleted_on_a_full_disk_is_given_back() {
+    is_given_back(&[], DISK / 5).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_is_deleted_within_a_large_reserve_is_given_back() {
+    is_given_back(&["--disk-reserve", "55%"], DISK / 2).await;
+}
+
+/// Neither a checkpoint nor a cleaning would be due on a disk with room.
+async fn is_given_back(options: &[&str], free_mib: u64) {
     let (disk, port, input) = (SmallDisk::new(DISK), base::free_port().unwrap(), INPUT_BYTES as u64);
-    let server = Server::ready(&disk, &["--disk-reserve", "55%", "--metrics-port", &port.to_string()]).await;
+    let server = Server::ready(&disk, &[options, &["--metrics-port", &port.to_string()]].concat()).await;
     let begun: Vec<_> = (0..100).map(|number| format!("w{number}")).collect();
     for workflow_id in &begun {
         server.begin(workflow_id).await.unwrap();
     }
-    disk.fill_until(DISK / 2 * MIB);
+    disk.fill_until(free_mib * MIB);
     until("the inputs are in files", || disk.state_bytes() >= 100 * input).await;
     let tenth = |which: usize| begun.iter().skip(which).step_by(10);
     for workflow_id in tenth(0) {

@@ -28,8 +28,8 @@ const SHARE_LITTERED: f64 = 0.5;
 const SHARE_FULL: f64 = 0.25;
 /// With so much of that share a file is cleaned along with its neighbour.
 const NEARLY: f64 = 0.8;
-/// A merge that had no room is tried again after so many flushes, even if nothing seems to have changed.
-const SETBACK_FLUSHES: u32 = 64;
+/// A merge that had no room is tried again after so many flushes or changes of room, even if nothing seems to have changed.
+const SETBACK_LOOKS: u32 = 64;
 
 /// Of a file, or of several.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -102,13 +102,13 @@ pub(super) struct Setback {
     merged: Size,
     free: u64,
     live: u64,
-    flushes: u32,
+    looks: u32,
 }
 
 impl Setback {
     /// The merge of `merged` began when the `store` was so, and as much was `free`.
     pub(super) fn new(merged: Size, store: Size, free: u64) -> Self {
-        Self { merged, free, live: store.live(), flushes: 0 }
+        Self { merged, free, live: store.live(), looks: 0 }
     }
 
     /// Of the merges that are made meanwhile. None is after one that seemed to need nothing.
@@ -119,9 +119,9 @@ impl Setback {
     /// Asked after each flush or change of room. It is when an eighth more is free, or an eighth less would have to be written; or when
     /// the merge surely fits, since somebody else had taken the room for a while.
     pub(super) fn is_over(&mut self, store: Size, free: u64) -> bool {
-        self.flushes += 1;
+        self.looks += 1;
         let has_more_room = free >= self.free.saturating_add(self.free / 8) || free / 2 >= self.merged.live_max();
-        has_more_room || store.live() <= self.live - self.live / 8 || self.flushes >= SETBACK_FLUSHES
+        has_more_room || store.live() <= self.live - self.live / 8 || self.looks >= SETBACK_LOOKS
     }
 }
 

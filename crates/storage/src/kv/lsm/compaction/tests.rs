@@ -97,7 +97,7 @@ fn a_setback_ends_with_more_room_or_less_to_keep_or_time() {
         let mut setback = Setback::new(file(8000), file(8000), 800);
         (1..1000).find(|_| setback.is_over(file(bytes), free))
     };
-    assert_eq!([flushes(8000, 900), flushes(7000, 800), flushes(7100, 899)], [1, 1, SETBACK_FLUSHES].map(Some));
+    assert_eq!([flushes(8000, 900), flushes(7000, 800), flushes(7100, 899)], [1, 1, SETBACK_LOOKS].map(Some));
     assert!(Setback::new(file(400), file(8000), 800).is_over(file(8000), 800));
 }
 
