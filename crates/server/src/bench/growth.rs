@@ -1,5 +1,5 @@
-//! The scenario `long-history`: one workflow that grows, and what a signal, a workflow task and a page of its history
-//! cost at each size.
+//! The scenario `long-history`: what a signal, a workflow task and a page of history cost workflows of several sizes. They
+//! take short turns, since one second of a shared machine differs more from the next than they do.
 
 use std::fmt::Write as _;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use hdrhistogram::Histogram;
-use serde_json::{Value, json};
+use serde_json::json;
 use temporalio_protos::temporal::api::command::v1::RecordMarkerCommandAttributes;
 use temporalio_protos::temporal::api::command::v1::command::Attributes;
 use temporalio_protos::temporal::api::enums::v1::CommandType;
@@ -21,7 +21,7 @@ use tokio::time::Instant;
 use tonic::Code;
 
 use super::Args;
-use super::process::Usage;
+use super::process::ThreadTimes;
 use super::remote::Remote;
 use super::report::{percentiles, row};
 use super::scenario::{SIGNAL_ADD, command, normal_queue, payloads, sticky_queue};
@@ -29,40 +29,67 @@ use crate::output;
 
 /// Events. Servers end a workflow that has 51,200 of them.
 const SIZES: [i64; 4] = [500, 5_000, 20_000, 49_000];
-/// What each task adds while the workflow grows.
-const MARKERS_MAX: i64 = 1_000;
+/// What each task adds while the workflow grows. A page has whole batches, so that the oldest is alike only if this fits all.
+const MARKERS_MAX: i64 = SIZES[0];
 /// Servers refuse shorter polls than 2 s.
 const POLL_TIMEOUT: Duration = Duration::from_secs(3);
 const PAGE_EVENTS: i32 = 100;
-/// How often each thing is done at each size. The first two make the history longer.
-const SIGNALS: u32 = 500;
-const TASKS: u32 = 200;
-const PAGES: u32 = 1_000;
+const TURNS: u32 = 40;
+/// How often each thing is done in a turn. The first two make the history longer, by 1,400 events in all turns.
+const SIGNALS: u32 = 12;
+const TASKS: u32 = 5;
+const PAGES: u32 = 25;
 
 pub(super) async fn run(args: &Args, remote: Arc<Remote>) -> anyhow::Result<()> {
-    let mut workflow = Workflow::start(args, remote).await?;
-    let (mut text, mut json) = (String::new(), json!({ "scenario": "long-history", "sizes": [] }));
-    for size in SIZES {
-        while workflow.events < size {
-            workflow.signal().await?;
-            workflow.task((size - workflow.events).min(MARKERS_MAX)).await?;
+    let mut sizes = Vec::new();
+    for (number, size) in (0..).zip(SIZES) {
+        let workflow = Workflow::grown(args, Arc::clone(&remote), number, size).await?;
+        let costs = [Operation::Task, Operation::Signal, Operation::FirstPage, Operation::LastPage].map(Cost::of);
+        sizes.push((workflow.events, workflow, costs));
+    }
+    for _ in 0..TURNS {
+        for (_, workflow, costs) in &mut sizes {
+            for cost in costs {
+                workflow.measure(cost).await?;
+            }
+            // All have one queue, in which the next must find no task but its own.
+            workflow.task(0).await?;
         }
-        let _ = writeln!(text, "at {} events", workflow.events);
-        let mut figures = json!({ "events": workflow.events });
-        for what in [Operation::Task, Operation::Signal, Operation::FirstPage, Operation::LastPage] {
-            let measured = workflow.measure(what).await?;
+    }
+    let (mut text, mut all) = (String::new(), Vec::new());
+    for (events, workflow, costs) in sizes {
+        workflow.end().await?;
+        let _ = writeln!(text, "at {events} events");
+        let mut figures = json!({ "events": events });
+        for Cost { what, latency, cpu } in costs {
+            let mut measured = json!({ "latency_ms": percentiles(&latency) });
             row(&mut text, what.name(), &measured["latency_ms"]);
-            if let Some(cpu) = measured["server_cpu_ms_each"].as_f64() {
-                let _ = writeln!(text, "{:<18} server CPU {cpu:.3} ms each", "");
+            if !args.server_pid.is_empty() {
+                let each = cpu.as_secs_f64() * 1e3 / f64::from(TURNS * what.rounds());
+                let _ = writeln!(text, "{:<18} server CPU {each:.3} ms each", "");
+                measured["server_cpu_ms_each"] = each.into();
             }
             figures[what.name()] = measured;
         }
-        workflow.task(0).await?;
-        json["sizes"].as_array_mut().expect("made above").push(figures);
+        all.push(figures);
     }
-    workflow.end().await?;
+    let json = json!({ "scenario": "long-history", "sizes": all });
     output::line(if args.json { json.to_string() } else { text }.trim_end());
     Ok(())
+}
+
+/// In all turns of one workflow.
+struct Cost {
+    what: Operation,
+    /// Microseconds.
+    latency: Histogram<u64>,
+    cpu: Duration,
+}
+
+impl Cost {
+    fn of(what: Operation) -> Self {
+        Self { what, latency: Histogram::new(3).expect("up to five digits are possible"), cpu: Duration::ZERO }
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -93,18 +120,23 @@ impl Operation {
     }
 }
 
-/// The one that grows, and its worker.
+/// One of them, and its worker.
 struct Workflow<'a> {
     args: &'a Args,
     remote: Arc<Remote>,
+    number: u64,
     events: i64,
 }
 
 impl<'a> Workflow<'a> {
-    async fn start(args: &'a Args, remote: Arc<Remote>) -> anyhow::Result<Self> {
-        remote.start(0, StartWorkflowExecutionRequest::default(), Instant::now() + args.timeout).await?;
-        let mut workflow = Self { args, remote, events: 2 };
+    async fn grown(args: &'a Args, remote: Arc<Remote>, number: u64, size: i64) -> anyhow::Result<Self> {
+        remote.start(number, StartWorkflowExecutionRequest::default(), Instant::now() + args.timeout).await?;
+        let mut workflow = Self { args, remote, number, events: 2 };
         workflow.task(0).await?;
+        while workflow.events < size {
+            workflow.signal().await?;
+            workflow.task((size - workflow.events).min(MARKERS_MAX)).await?;
+        }
         Ok(workflow)
     }
 
@@ -112,9 +144,8 @@ impl<'a> Workflow<'a> {
         Instant::now() + self.args.timeout
     }
 
-    async fn measure(&mut self, what: Operation) -> anyhow::Result<Value> {
-        let mut latency: Histogram<u64> = Histogram::new(3)?;
-        let before = Usage::of(&self.args.server_pid)?;
+    async fn measure(&mut self, Cost { what, latency, cpu }: &mut Cost) -> anyhow::Result<()> {
+        let before = ThreadTimes::of(&self.args.server_pid)?;
         for _ in 0..what.rounds() {
             let begun = Instant::now();
             match what {
@@ -128,16 +159,12 @@ impl<'a> Workflow<'a> {
             }
             latency.record(u64::try_from(begun.elapsed().as_micros())?)?;
         }
-        let mut measured = json!({ "latency_ms": percentiles(&latency) });
-        if !self.args.server_pid.is_empty() {
-            let cpu = Usage::of(&self.args.server_pid)?.server_cpu.saturating_sub(before.server_cpu);
-            measured["server_cpu_ms_each"] = (cpu.as_secs_f64() * 1e3 / f64::from(what.rounds())).into();
-        }
-        Ok(measured)
+        *cpu += ThreadTimes::of(&self.args.server_pid)?.since(&before);
+        Ok(())
     }
 
     async fn signal(&self) -> anyhow::Result<()> {
-        Ok(self.remote.signal(0, SIGNAL_ADD, payloads(1), self.deadline()).await?)
+        Ok(self.remote.signal(self.number, SIGNAL_ADD, payloads(1), self.deadline()).await?)
     }
 
     /// Takes the task that waits. It is in the normal queue when nobody has asked in the sticky one of late.
@@ -188,7 +215,7 @@ impl<'a> Workflow<'a> {
     async fn first_page(&self) -> anyhow::Result<()> {
         let request = GetWorkflowExecutionHistoryRequest {
             namespace: self.remote.namespace.clone(),
-            execution: Some(self.remote.execution(0)),
+            execution: Some(self.remote.execution(self.number)),
             maximum_page_size: PAGE_EVENTS,
             ..Default::default()
         };
@@ -201,7 +228,7 @@ impl<'a> Workflow<'a> {
     async fn last_page(&self) -> anyhow::Result<()> {
         let request = GetWorkflowExecutionHistoryReverseRequest {
             namespace: self.remote.namespace.clone(),
-            execution: Some(self.remote.execution(0)),
+            execution: Some(self.remote.execution(self.number)),
             maximum_page_size: PAGE_EVENTS,
             ..Default::default()
         };
@@ -213,11 +240,11 @@ impl<'a> Workflow<'a> {
 
     /// Whether all is there, once.
     async fn end(&self) -> anyhow::Result<()> {
-        let events = self.remote.history(&self.remote.execution(0), Vec::new(), self.deadline()).await?;
+        let events = self.remote.history(&self.remote.execution(self.number), Vec::new(), self.deadline()).await?;
         let is_whole = events.iter().zip(1..).all(|(event, id)| event.event_id == id);
         if !is_whole || i64::try_from(events.len())? != self.events {
             bail!("the history has {} events of {}", events.len(), self.events);
         }
-        self.remote.terminate(0, self.deadline()).await.context("the workflow cannot be ended")
+        self.remote.terminate(self.number, self.deadline()).await.context("the workflow cannot be ended")
     }
 }

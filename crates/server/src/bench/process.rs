@@ -1,6 +1,8 @@
 //! What processes have used, from `/proc`.
 
+use std::collections::BTreeMap;
 use std::fs;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -28,6 +30,29 @@ impl Usage {
             usage.server_written_bytes += written_bytes(&pid)?;
         }
         Ok(usage)
+    }
+}
+
+/// The CPU time of each thread of some processes, for spans that are too short for a [`TICK`]. A thread that ends takes its own along.
+pub(super) struct ThreadTimes(BTreeMap<PathBuf, Duration>);
+
+impl ThreadTimes {
+    pub(super) fn of(pids: &[u32]) -> anyhow::Result<Self> {
+        let mut times = BTreeMap::new();
+        for pid in pids {
+            let (threads, known) = (format!("/proc/{pid}/task"), times.len());
+            for thread in fs::read_dir(&threads).with_context(|| format!("cannot read {threads}"))? {
+                let path = thread?.path().join("schedstat");
+                let nanos = fs::read_to_string(&path).ok().and_then(|stat| stat.split(' ').next()?.parse().ok());
+                times.extend(nanos.map(|nanos| (path, Duration::from_nanos(nanos))));
+            }
+            anyhow::ensure!(times.len() > known, "cannot read {threads}/*/schedstat");
+        }
+        Ok(Self(times))
+    }
+
+    pub(super) fn since(&self, before: &Self) -> Duration {
+        self.0.iter().map(|(thread, time)| time.saturating_sub(before.0.get(thread).copied().unwrap_or_default())).sum()
     }
 }
 
@@ -65,6 +90,13 @@ fn written_bytes(pid: &str) -> anyhow::Result<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn threads_may_come_and_go() {
+        let times =
+            |threads: [(&str, u32); 2]| ThreadTimes(threads.map(|(name, ticks)| (name.into(), TICK * ticks)).into());
+        assert_eq!(times([("stays", 5), ("new", 1)]).since(&times([("stays", 3), ("gone", 90)])), TICK * 3);
+    }
 
     #[test]
     fn a_name_with_parentheses_and_spaces_does_not_confuse() {

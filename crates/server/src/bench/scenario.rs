@@ -43,7 +43,7 @@ pub(super) enum Scenario {
     Calls,
     /// Lists and counts among many workflows.
     Visibility,
-    /// One workflow that grows: what a signal, a task and a page of its history cost at each size.
+    /// What a signal, a task and a page of history cost workflows of 500 to 49,000 events.
     LongHistory,
     /// Like `activities`, for long: what changes meanwhile is told as it goes, and drawn.
     Soak,
