@@ -66,10 +66,10 @@ def on_new_node(binary: str, *loads: list[str], server: str | None = None, optio
         return [bench(binary, node, load) for load in loads][-1]
 
 
-def on_new_nodes(binary: str, nodes: int, load: list[str], server: str | None = None) -> dict:
+def on_new_nodes(binary: str, nodes: int, load: list[str], server: str | None = None, options: tuple[str, ...] = ()) -> dict:
     server = new_copy(server or binary)
     if nodes == 1:
-        return on_new_node(binary, load, server=server)
-    with Cluster(server, nodes) as cluster:
+        return on_new_node(binary, load, server=server, options=options)
+    with Cluster(server, nodes, options=options) as cluster:
         time.sleep(SETTLING_SECONDS)
         return bench(binary, cluster, load)

@@ -3,8 +3,8 @@
     python3 e2e/python/peers.py BINARY [PAIRS [restate|temporal [NAME OF A ROW, OR A PART OF IT]...]]
 
 The others are Restate, which npm has (`PEER_VERSION` chooses another than the usual one), and the development server of Temporal, if
-`temporal` is on the path. All keep their data on this disk; each run has new servers with their defaults, and a load and a worker of the
-same kind beside them. Needs cargo.
+`temporal` is on the path. All keep their data on this disk; each run has new servers, and a load and a worker of the
+same kind beside them. The others have their defaults; ours has the few shards of `start-dev` and `cluster dev`, or the 64 of `server run`. Needs cargo.
 """
 
 import shutil
@@ -23,6 +23,8 @@ class Load(NamedTuple):
     nodes: int = 1
     activities: int = 1
     rate: int | None = None
+    # Of our servers.
+    options: tuple[str, ...] = ()
 
     def arguments(self) -> list[str]:
         rate = ["--rate", str(self.rate)] if self.rate else []
@@ -37,6 +39,8 @@ LOADS = {
     "one at a time": Load(1),
     "3 nodes, 400 in flight": Load(400, nodes=3),
     "3 nodes, one at a time": Load(1, nodes=3),
+    "64 shards, 400 in flight": Load(400, options=("--shards", "64")),
+    "64 shards, 3 nodes, 400 in flight": Load(400, nodes=3, options=("--shards", "64")),
 }
 # It is one node, and would not get through the others within a window.
 OF_OFFICIAL = ("50 in flight", "one at a time")
@@ -56,7 +60,7 @@ def main() -> None:
         restate = Restate(folder) if "restate" in wanted else None
         for name in rows:
             load = LOADS[name]
-            ours = partial(on_new_nodes, binary, load.nodes, load.arguments())
+            ours = partial(on_new_nodes, binary, load.nodes, load.arguments(), options=load.options)
             if restate:
                 theirs = partial(restate.run, load.nodes, load.in_flight, load.activities, SECONDS, load.rate)
                 compare(pairs, name, ours, f"Restate {VERSION}", theirs)

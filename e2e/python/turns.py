@@ -6,6 +6,8 @@ from functools import partial
 from statistics import median
 from typing import TypeVar
 
+import tables
+
 Result = TypeVar("Result")
 FIGURES = {
     "server CPU, ms each": lambda report: report["server_cpu_ms_each"],
@@ -58,12 +60,15 @@ def compare(pairs: int, title: str, ours: Callable[[], dict], name: str, other: 
 
 def tell(runs: list[tuple[dict, dict]], title: str, name: str, figures: dict[str, Callable[[dict], float]]) -> None:
     """Prints the medians of what both report, and of the ratios."""
+    cells = {}
     for figure_name, figure in figures.items():
         columns = [[figure(report) for report in column] for column in zip(*runs)]
         ratios = sorted(mine / theirs for mine, theirs in zip(*columns))
         mine, theirs = (median(column) for column in columns)
         spread = f"{median(ratios):.2f} ({ratios[0]:.2f} to {ratios[-1]:.2f})"
         print(f"{title}  {figure_name:20} {mine:9.3f}  {name} {theirs:9.3f}  ratio {spread}", flush=True)
+        cells[figure_name] = tables.cell(mine, theirs, ratios)
+    tables.add_row(title, name, cells)
 
 
 def tell_terms(runs: list[tuple[dict, dict]], title: str, name: str) -> None:

@@ -2,6 +2,7 @@
 
 use std::ffi::OsString;
 use std::fs;
+use std::io::Write as _;
 use std::path::PathBuf;
 use std::process::Command;
 
@@ -86,9 +87,13 @@ pub(crate) fn bench(parts: &[Part], pairs: u32, binary: Option<PathBuf>) -> Resu
     let charts = shell::target().join("bench");
     fs::create_dir_all(&charts)?;
     shell::need("python3", "--version", &["python3"])?;
+    let tables = charts.join("tables.md");
+    let mut page = fs::File::options().create(true).append(true).open(&tables)?;
+    page.set_len(0)?;
     let begun = shell::Stopwatch::start();
     for part in parts {
         shell::say(&format!("\n== {part:?}, after {begun}"));
+        writeln!(page, "\n## {part:?}")?;
         let (script, argument): (_, Option<OsString>) = match part {
             Part::Peers => {
                 shell::need("npm", "--version", &["npm"])?;
@@ -142,7 +147,8 @@ pub(crate) fn bench(parts: &[Part], pairs: u32, binary: Option<PathBuf>) -> Resu
         let needs_sdk = matches!(part, Part::Callers | Part::Chains | Part::Searches);
         let mut python = Command::new(if needs_sdk { e2e::python_environment()? } else { "python3".into() });
         python.arg(shell::root().join("e2e/python").join(script)).arg(&binary).arg(pairs.to_string()).args(argument);
-        shell::run(python.current_dir(&charts))?;
+        shell::run(python.current_dir(&charts).env("BENCH_TABLES", &tables))?;
     }
+    shell::say(&format!("\nthe tables are in {}", tables.display()));
     Ok(())
 }
