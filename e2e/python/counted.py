@@ -14,6 +14,7 @@ import sys
 import tempfile
 import urllib.request
 
+from processes import resident_bytes
 from servers import DevServer, free_port
 
 WORKFLOWS = 200
@@ -24,6 +25,8 @@ BOUNDS = {
     # A busy machine needs fewer: what is said by then goes together.
     "writes to sockets": 10,
 }
+# Resident, with huge pages where there are any: then what is only reserved counts, too.
+SHARD_KB_MAX = 300
 SOCKET_WRITE = re.compile(r"(?:sendto|sendmsg|write|writev)\(\d+<(?:TCP|socket)")
 
 
@@ -82,13 +85,26 @@ def calls(binary: str, folder: pathlib.Path) -> dict[str, float]:
         return {name: (value - before[name]) / WORKFLOWS for name, value in now().items()}
 
 
+def shard_kb(binary: str, folder: pathlib.Path) -> float:
+    """What one more takes, on a node that has done the same."""
+    few, many, resident = 4, 256, {}
+    for shards in (few, many):
+        with Watched(binary, str(folder / f"shards-{shards}"), [], ("--shards", str(shards))) as server:
+            run(server, WORKFLOWS)
+            resident[shards] = resident_bytes(server.process.pid)
+    return (resident[many] - resident[few]) / (many - few) / 1e3
+
+
 def main() -> None:
     with tempfile.TemporaryDirectory(prefix="perpetuo-counted-") as folder:
         path = pathlib.Path(folder)
         counted = calls(sys.argv[1], path) | {"instructions": instructions(sys.argv[1], path)}
+        each = shard_kb(sys.argv[1], path)
     too_many = [name for name, bound in BOUNDS.items() if counted[name] > bound]
     for name, bound in BOUNDS.items():
         print(f"for each workflow {counted[name]:,.1f} {name}, at most {bound:,}")
+    print(f"for each shard {each:.0f} KB, at most {SHARD_KB_MAX}")
+    assert each <= SHARD_KB_MAX, "a shard takes more memory than before"
     assert not too_many, f"more than before: {too_many}"
     # What cannot be counted any more would be below every bound.
     assert all(counted[name] >= 1 for name in BOUNDS), "not every figure was counted"

@@ -20,6 +20,8 @@ pub enum Mishap {
     AnswerLost,
     /// Matching has a task that was started already: the last owner of its partition had it, too.
     TaskKept,
+    /// A committed entry has no room to wait in memory, and is read again to be applied.
+    HollowEntry,
 }
 
 impl Mishap {
@@ -37,7 +39,7 @@ impl Mishap {
     /// One of so many chances is taken.
     const fn one_of(self) -> u64 {
         match self {
-            Self::RefusedForAMoment => 32,
+            Self::RefusedForAMoment | Self::HollowEntry => 32,
             // There are few.
             Self::AnswerLost | Self::TaskKept => 6,
         }

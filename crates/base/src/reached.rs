@@ -69,8 +69,6 @@ moments! {
     StoreWithoutRoom,
     /// A node whose disk was stalled left its work to the others.
     StoodAside,
-    /// A follower answered a heartbeat while later entries waited for its disk.
-    HeartbeatAheadOfDisk,
     /// A large proposal waited for those of other groups.
     ProposalHeld,
     /// A large request waited outside of its shard.

@@ -1,12 +1,14 @@
 //! From when on a replica that has just started may campaign. Each case ends with Raft's own election
 //! timeouts switched on: whatever a replica was at its start, one day it may be the only one that can be elected.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::Role;
+use crate::sleep::Sleeper;
 use crate::types::Raft;
 
 /// How often a founder whose turn it is asks whether the others are there.
@@ -24,7 +26,7 @@ pub(crate) enum Candidacy {
 }
 
 impl Candidacy {
-    pub(crate) async fn run(self, raft: Raft, mut role: watch::Receiver<Role>) {
+    pub(crate) async fn run(self, raft: Raft, sleeper: Arc<Sleeper>, mut role: watch::Receiver<Role>) {
         match self {
             Self::HeldUntil(until) => sleep_until(until).await,
             Self::Founder { patience } if !patience.is_zero() => {
@@ -32,7 +34,7 @@ impl Candidacy {
             }
             Self::Founder { .. } | Self::Free => {}
         }
-        raft.runtime_config().elect(true);
+        sleeper.allow_campaigns();
         if matches!(self, Self::Founder { .. }) && !has_leader(&role.borrow()) {
             ask_until_led(&raft, &mut role).await;
         }

@@ -99,8 +99,8 @@ impl Clock {
     }
 
     /// Runs `future`, and all that it spawns through [`crate::runtime::Runtime`], on this clock.
-    pub(crate) async fn scope<F: Future>(self: std::sync::Arc<Self>, future: F) -> F::Output {
-        CLOCK.scope(self, future).await
+    pub(crate) fn scope<F: Future>(self: std::sync::Arc<Self>, future: F) -> impl Future<Output = F::Output> {
+        CLOCK.scope(self, future)
     }
 
     /// The clock of the running task, if its group has one.
@@ -119,6 +119,14 @@ impl Instant {
 impl openraft::rt::Instant for Instant {
     fn now() -> Self {
         CLOCK.try_with(|clock| clock.now()).unwrap_or_else(|_| Self(RealInstant::now()))
+    }
+
+    fn checked_add(&self, duration: Duration) -> Option<Self> {
+        self.0.checked_add(duration).map(Self)
+    }
+
+    fn checked_sub(&self, duration: Duration) -> Option<Self> {
+        self.0.checked_sub(duration).map(Self)
     }
 }
 

@@ -6,7 +6,7 @@ use base::Term;
 use bytes::{Bytes, BytesMut};
 use openraft::EntryPayload;
 use openraft::entry::RaftEntry;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, VoteRequest, VoteResponse};
 use prost::Message;
 use prost::encoding::{DecodeContext, WireType, decode_key, encode_key, encode_varint};
 use storage::{Batch, LogEntry, Op};
@@ -223,26 +223,30 @@ pub(crate) fn decode_append(request: proto::AppendRequest) -> Result<AppendEntri
     })
 }
 
-pub(crate) fn encode_append_response(response: AppendEntriesResponse<TypeConfig>) -> proto::AppendResponse {
+/// A follower takes all entries of a request or none.
+pub(crate) fn encode_append_response(result: AppendResult<TypeConfig>) -> proto::AppendResponse {
     use proto::append_response::Outcome;
-    let (outcome, vote) = match response {
-        AppendEntriesResponse::Success | AppendEntriesResponse::PartialSuccess(_) => (Outcome::Success, None),
-        AppendEntriesResponse::Conflict => (Outcome::Conflict, None),
-        AppendEntriesResponse::HigherVote(vote) => (Outcome::HigherVote, Some(vote.into())),
+    let (outcome, vote) = match result {
+        Ok(_) => (Outcome::Success, None),
+        Err(AppendError::Conflict { .. }) => (Outcome::Conflict, None),
+        Err(AppendError::HigherVote(vote)) => (Outcome::HigherVote, Some(vote.into())),
     };
     proto::AppendResponse { outcome: outcome.into(), vote }
 }
 
+/// To a request with the entries behind `previous` up to `last`, if it had any.
 pub(crate) fn decode_append_response(
     response: proto::AppendResponse,
-) -> Result<AppendEntriesResponse<TypeConfig>, DecodeError> {
+    previous: Option<LogId>,
+    last: Option<LogId>,
+) -> Result<AppendResult<TypeConfig>, DecodeError> {
     use proto::append_response::Outcome;
     Ok(match response.outcome() {
-        Outcome::Success => AppendEntriesResponse::Success,
-        Outcome::Conflict => AppendEntriesResponse::Conflict,
-        Outcome::HigherVote => {
-            AppendEntriesResponse::HigherVote(response.vote.ok_or(DecodeError::Missing("vote"))?.into())
+        Outcome::Success => Ok(last.or(previous)),
+        Outcome::Conflict => {
+            Err(AppendError::Conflict { log_id: previous.ok_or(DecodeError::Missing("previous"))?, hint: None })
         }
+        Outcome::HigherVote => Err(AppendError::HigherVote(response.vote.ok_or(DecodeError::Missing("vote"))?.into())),
     })
 }
 
@@ -250,15 +254,22 @@ pub(crate) fn encode_vote_request(request: VoteRequest<TypeConfig>) -> proto::Vo
     proto::VoteRequest {
         vote: Some(request.vote.into()),
         last_log_id: request.last_log_id.map(Into::into),
-        leadership_transfer: request.leadership_transfer,
+        leadership_transfer: request.leadership_transfer_from.is_some(),
     }
 }
 
-pub(crate) fn decode_vote_request(request: proto::VoteRequest) -> Result<VoteRequest<TypeConfig>, DecodeError> {
+/// For a replica whose vote is `mine`. Who is handed the leadership campaigns in the very next term, and a term has one
+/// leader: so the message need not say which one has given up its lease.
+pub(crate) fn decode_vote_request(
+    request: proto::VoteRequest,
+    mine: Vote,
+) -> Result<VoteRequest<TypeConfig>, DecodeError> {
+    let vote: Vote = request.vote.ok_or(DecodeError::Missing("vote"))?.into();
+    let is_successor = request.leadership_transfer && vote.leader_id.term.checked_sub(1) == Some(mine.leader_id.term);
     Ok(VoteRequest {
-        vote: request.vote.ok_or(DecodeError::Missing("vote"))?.into(),
+        vote,
         last_log_id: request.last_log_id.map(Into::into),
-        leadership_transfer: request.leadership_transfer,
+        leadership_transfer_from: is_successor.then_some(mine),
     })
 }
 

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use base::{NodeId, Planted, Reached, Term};
+use futures_util::TryFutureExt as _;
 use futures_util::future::Either;
 use openraft::LinearizerOption;
 use openraft::errors::{LinearizableReadError, RaftError};
@@ -305,12 +306,16 @@ impl Group {
         let mut role = self.shared.role.clone();
         self.shared.raft.trigger().transfer_leader(target.to_raft()).await.map_err(|_| ProposeError::Stopped)?;
         let moved = role.wait_for(|role| !matches!(role, Role::Leader { term: led, .. } if *led == term));
-        if tokio::time::timeout(self.shared.timing.transfer, moved).await.is_ok() {
-            Reached::LeaderMoved.note();
-            return Ok(());
+        match tokio::time::timeout(self.shared.timing.transfer, moved.map_ok(|role| *role)).await {
+            // Raft has lost its patience first, and asks for the leadership again.
+            Ok(Ok(Role::Candidate { .. } | Role::Leader { .. })) => {}
+            Ok(_) => {
+                Reached::LeaderMoved.note();
+                return Ok(());
+            }
+            // It sends nothing any more, so that nobody may ever tell it who leads.
+            Err(_) => quorum::leave(&self.shared.raft, term.0).await,
         }
-        // It sends nothing any more, so that nobody may ever tell it who leads.
-        quorum::leave(&self.shared.raft, term.0).await;
         Err(ProposeError::Unknown("the target of the transfer did not take over"))
     }
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 use base::{Planted, Reached};
 use bytes::Bytes;
 use openraft::errors::Fatal;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest};
+use openraft::raft::TransferLeaderRequest;
 use openraft::rt::WatchReceiver;
 use prost::Message;
 use storage::{Pairs, blocking};
@@ -29,8 +29,6 @@ use crate::{RaftHandler, ReplicaId, TransportError};
 
 type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
-/// Most syncs are over by then. Less than a stuck group is waited for when heartbeats travel together.
-const HEARTBEAT_PATIENCE: Duration = Duration::from_millis(5);
 /// After so many chunks of a snapshot they are made durable.
 const CHUNKS_PER_SYNC: u64 = 64;
 /// How long an incomplete snapshot may wait for the rest.
@@ -132,12 +130,12 @@ impl Receiver {
             Request::Append(append) => Response::Append(self.append(append).await?),
             Request::Vote(vote) => {
                 self.may_vote()?;
-                let response = self.raft.vote(codec::decode_vote_request(vote)?).await;
+                let response = self.raft.vote(codec::decode_vote_request(vote, self.own_vote())?).await;
                 Response::Vote(codec::encode_vote_response(api(response)?))
             }
             Request::PreVote(vote) => {
                 self.may_vote()?;
-                let response = self.raft.pre_vote(codec::decode_vote_request(vote)?).await;
+                let response = self.raft.pre_vote(codec::decode_vote_request(vote, self.own_vote())?).await;
                 Response::Vote(codec::encode_vote_response(api(response)?))
             }
             Request::Transfer(transfer) => Response::Transfer(self.transfer(transfer).await?),
@@ -155,41 +153,12 @@ impl Receiver {
             self.may_store()?;
         }
         self.store.purges.hear(request.keep_from);
-        let request = codec::decode_append(request)?;
-        let response = if request.entries.is_empty() {
-            self.heartbeat(request).await?
-        } else {
-            api(self.raft.append_entries(request).await)?
-        };
-        if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
-            self.sleeper.note_leader();
-        }
-        Ok(codec::encode_append_response(response))
+        let result = self.raft.append_entries(codec::decode_append(request)?).await;
+        Ok(codec::encode_append_response(api(result)?))
     }
 
-    /// Raft answers only when all that it has accepted is durable, so that the followers of a busy disk would let the lease
-    /// of their leader run out. But a heartbeat asks only about its vote and its previous entry.
-    async fn heartbeat(
-        &self,
-        request: AppendEntriesRequest<TypeConfig>,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, ReceiveError> {
-        let (vote, previous) = (request.vote, request.prev_log_id);
-        let answer = self.raft.append_entries(request);
-        let early = async {
-            tokio::time::sleep(HEARTBEAT_PATIENCE).await;
-            let durable = self.raft.watch_log_progress().get();
-            // This is behind the heartbeat in Raft's queue, so that the lease is renewed by then.
-            durable.is_some_and(|durable| durable.vote == vote && durable.last_log_id >= previous)
-                && self.raft.with_raft_state(move |state| *state.vote_ref() == vote).await.unwrap_or(false)
-        };
-        tokio::select! {
-            biased;
-            answer = answer => api(answer),
-            true = early => {
-                Reached::HeartbeatAheadOfDisk.note();
-                Ok(AppendEntriesResponse::Success)
-            }
-        }
+    fn own_vote(&self) -> Vote {
+        self.raft.server_metrics().borrow_watched().vote
     }
 
     fn may_store(&self) -> Result<(), ReceiveError> {
@@ -246,7 +215,7 @@ impl Receiver {
 
     async fn chunk(&self, chunk: proto::SnapshotChunk) -> Result<proto::SnapshotResponse, ReceiveError> {
         let vote: Vote = chunk.vote.ok_or(DecodeError::Missing("vote"))?.into();
-        let mine = self.raft.server_metrics().borrow_watched().vote;
+        let mine = self.own_vote();
         if mine > vote {
             return Ok(proto::SnapshotResponse { vote: Some(mine.into()), ..proto::SnapshotResponse::default() });
         }

@@ -376,7 +376,8 @@ impl Inner {
         let network = self.network(&store, replica);
         let config = Arc::new(self.raft_config(start.group)?);
         let ended = CancellationToken::new();
-        let machine = Machine::new(store.clone(), Arc::clone(&self.room_waits), ended.clone().drop_guard());
+        let machine =
+            Machine::new(store.clone(), log.clone(), Arc::clone(&self.room_waits), ended.clone().drop_guard());
         let clock = Arc::new(Clock::new());
         let raft = Raft::new(replica.to_raft(), config, network, log.clone(), machine);
         let raft = Box::pin(with_seed(self.entropy.next_u64(), Arc::clone(&clock).scope(raft))).await?;
@@ -393,14 +394,17 @@ impl Inner {
         let dismissed = Arc::new(AtomicBool::new(false));
         let watched = (raft.metrics(), dismissed.clone());
         self.spawn(notice_stop(Arc::downgrade(self), start.group, watched, role.clone()));
-        self.spawn(self.candidacy(hold_until, rank.filter(|_| !is_single)).run(raft.clone(), role.clone()));
+        self.spawn(self.candidacy(hold_until, rank.filter(|_| !is_single)).run(
+            raft.clone(),
+            sleeper.clone(),
+            role.clone(),
+        ));
         if is_single {
             raft.trigger().elect(false).await?;
         }
 
         let timing = Timing {
-            // Raft takes an answer for one to the newest request that ends with the same entry. A follower
-            // that never got that one has heard a heartbeat less, which the rest has to make up for.
+            // The rest is for clocks that run at different rates.
             lease_trusted: self.config.election_timeout_max * 2 / 3,
             transfer: self.config.election_timeout_max * 2,
         };
@@ -483,8 +487,9 @@ impl Inner {
         let config = &self.config;
         openraft::Config {
             cluster_name: format!("group-{group}"),
-            // The pulse says when one is sent. This is left to say how long it may take, and how fine the ticks are.
+            // The pulse says when one is sent. This is left to say how long it may take.
             heartbeat_interval: ms(config.heartbeat_timeout),
+            enable_tick: false,
             election_timeout_min: ms(config.election_timeout_min),
             election_timeout_max: ms(config.election_timeout_max),
             max_payload_entries: APPEND_ENTRIES_MAX,
@@ -497,11 +502,11 @@ impl Inner {
             // Until its `Candidacy` says so.
             enable_elect: false,
             enable_pre_vote: Some(true),
-            // A restarted leader must win a new term: sequence numbers start anew with it.
+            // Or a leader that restarts would campaign at once, without asking whether another one leads.
             enable_leader_restore: Some(false),
             // Or a leader whose answers were late once would keep silent until another is elected. See `quorum`.
             quorum_loss_probe_interval: None,
-            backoff: BACKOFF.to_owned(),
+            backoff: Some(BACKOFF.to_owned()),
             ..openraft::Config::default()
         }
         .validate()

@@ -4,9 +4,12 @@
 //! durable in the order in which Raft wrote them. The committed index is a hint for a
 //! faster restart: it rides in front of the next append instead of paying for an fsync.
 
+mod ahead;
+
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, Range, RangeBounds};
+use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex};
 
 use base::{Planted, Reached};
@@ -18,12 +21,10 @@ use prost::Message;
 use storage::{GroupId, GroupLog, LogEntry, MetaKey, Wal, WalError};
 use tokio::sync::oneshot;
 
+pub(crate) use self::ahead::Filler;
 use crate::codec::{self, DecodeError, proto};
 use crate::copy::Copies;
 use crate::types::{Entry, LogId, Membership, Payload, TypeConfig, Vote, log_id};
-
-/// How much of the log is read at once to be applied.
-const APPLY_READ_BYTES: usize = 4 << 20;
 
 tokio::task_local! {
     static ONE_AT_A_TIME: ();
@@ -40,13 +41,15 @@ pub(crate) struct Log {
     wal: GroupLog,
     /// The newest committed position that the WAL does not know yet.
     committed: Arc<Mutex<Option<LogId>>>,
+    /// Of entries that are read to be applied, and are not yet.
+    ahead_bytes: Arc<AtomicUsize>,
     copies: Arc<Copies>,
     append_bytes_max: usize,
 }
 
 impl Log {
     pub(crate) fn new(wal: GroupLog, copies: Arc<Copies>, append_bytes_max: usize) -> Self {
-        Self { wal, committed: Arc::default(), copies, append_bytes_max }
+        Self { wal, committed: Arc::default(), ahead_bytes: Arc::default(), copies, append_bytes_max }
     }
 
     /// Whether nothing was ever written here: no vote, no entry, nothing purged.
@@ -183,30 +186,13 @@ impl RaftLogReader<TypeConfig> for Log {
         // What was to be appended when the WAL failed is missing. Who applies it must not take the rest for all.
         let is_missing = held.end < whole(&range).end;
         let lack = self.wal.failure().filter(|_| is_missing).map(|failure| Err(wal_error(failure)));
-        let state = (self.clone(), held, Vec::new().into_iter());
-        let entries = stream::unfold(
-            state,
-            |(log, mut range, mut page): (Self, Range<u64>, std::vec::IntoIter<Entry>)| async move {
-                if page.len() == 0 && !range.is_empty() {
-                    match log.read(range.clone(), APPLY_READ_BYTES) {
-                        Ok(entries) => page = entries.into_iter(),
-                        Err(error) => {
-                            range.start = range.end;
-                            return Some((Err(error), (log, range, page)));
-                        }
-                    }
-                }
-                let entry = page.next()?;
-                range.start = entry.index() + 1;
-                Some((Ok(entry), (log, range, page)))
-            },
-        );
-        entries.chain(stream::iter(lack))
+        self.read_ahead(held).chain(stream::iter(lack))
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
         let vote = self.wal.meta(MetaKey::Vote).map(proto::Vote::decode).transpose().map_err(DecodeError::from)?;
-        Ok(vote.map(Into::into))
+        // Only for a vote that has made a leader does Raft keep a lease after its start.
+        Ok(vote.map(|vote| proto::Vote { committed: vote.committed && !Planted::VoteTooSoon.is_on(), ..vote }.into()))
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {

@@ -26,6 +26,7 @@ use crate::count;
 use crate::host::ApplyObserver;
 use crate::install;
 use crate::keys;
+use crate::log::{Filler, Log};
 use crate::purge::Purges;
 use crate::room::RoomWaits;
 use crate::snapshot::{SnapshotBuilder, SnapshotData};
@@ -152,6 +153,7 @@ impl Store {
 /// The state machine as openraft drives it.
 pub(crate) struct Machine {
     store: Arc<Store>,
+    log: Log,
     record: Record,
     room_waits: Arc<RoomWaits>,
     /// Tells when nothing is written any more: openraft ends before its state machine does.
@@ -169,9 +171,9 @@ struct Pending {
 }
 
 impl Machine {
-    pub(crate) fn new(store: Arc<Store>, room_waits: Arc<RoomWaits>, running: DropGuard) -> Self {
+    pub(crate) fn new(store: Arc<Store>, log: Log, room_waits: Arc<RoomWaits>, running: DropGuard) -> Self {
         let record = store.record();
-        Self { store, record, room_waits, _running: running }
+        Self { store, log, record, room_waits, _running: running }
     }
 
     fn step(&mut self, entry: Entry, pending: &mut Pending) -> Result<(), io::Error> {
@@ -257,10 +259,10 @@ impl RaftStateMachine<TypeConfig> for Machine {
     where
         Strm: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + Send,
     {
-        let mut pending = Pending::default();
+        let (mut pending, mut filler) = (Pending::default(), Filler::default());
         while let Some(item) = entries.next().await {
             let (entry, responder) = item?;
-            self.step(entry, &mut pending)?;
+            self.step(filler.fill(&self.log, entry, entries.size_hint().0)?, &mut pending)?;
             pending.responders.extend(responder);
             if pending.bytes >= WRITE_BYTES {
                 self.flush(&mut pending).await?;

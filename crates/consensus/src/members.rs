@@ -55,7 +55,7 @@ impl Group {
         let membership = metrics.membership_config.membership();
         Members {
             voters: membership.voter_ids().map(ReplicaId::of_raft).collect(),
-            learners: membership.learner_ids().map(ReplicaId::of_raft).collect(),
+            learners: membership.non_write_voter_ids().map(ReplicaId::of_raft).collect(),
             is_settled: membership.get_joint_config().len() == 1
                 && metrics.membership_config.log_id() == metrics.committed_membership_config.log_id(),
         }

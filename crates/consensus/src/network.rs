@@ -20,8 +20,8 @@ use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
 use openraft::network::{Backoff, RPCOption, RPCTypes, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderError,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderError, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use prost::Message;
 use storage::{GroupId, blocking};
@@ -133,12 +133,15 @@ impl Client {
         &self,
         request: AppendEntriesRequest<TypeConfig>,
         timeout: Duration,
-    ) -> impl Future<Output = Rpc<AppendEntriesResponse<TypeConfig>>> + Send + use<> {
+    ) -> impl Future<Output = Rpc<AppendResult<TypeConfig>>> + Send + use<> {
+        let (previous, last) = (request.prev_log_id, request.entries.last().map(|entry| entry.log_id));
         let kind = proto::request::Kind::Append(codec::encode_append(request, self.network.store.purges.keep_from()));
         let answer = self.call(RPCTypes::AppendEntries, kind, timeout);
         async move {
             match answer.await? {
-                proto::response::Kind::Append(response) => codec::decode_append_response(response).map_err(malformed),
+                proto::response::Kind::Append(response) => {
+                    codec::decode_append_response(response, previous, last).map_err(malformed)
+                }
                 _ => Err(malformed(DecodeError::Missing("append"))),
             }
         }
@@ -221,7 +224,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Rpc<AppendEntriesResponse<TypeConfig>> {
+    ) -> Rpc<AppendResult<TypeConfig>> {
         self.append(rpc, self.append_timeout.unwrap_or(option.hard_ttl())).await
     }
 
@@ -229,7 +232,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         &'s mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, Rpc<BoxStream<'s, Rpc<StreamAppendResult<TypeConfig>>>>>
+    ) -> BoxFuture<'s, Rpc<BoxStream<'s, Rpc<AppendResult<TypeConfig>>>>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     {

@@ -30,7 +30,8 @@ type Request = AppendEntriesRequest<TypeConfig>;
 /// The news for one follower.
 pub(crate) struct News {
     state: State,
-    held: Option<Request>,
+    /// And since when.
+    held: Option<(Request, Instant)>,
 }
 
 /// Of the follower: whether its node serves from it.
@@ -70,7 +71,7 @@ impl News {
             (State::Read { held_until, .. }, None) if !was_holding => held_until.as_mut().reset(now + PATIENCE),
             (_, None) => {}
         }
-        self.held = Some(request);
+        self.held = Some((request, now));
         None
     }
 
@@ -78,12 +79,13 @@ impl News {
     pub(crate) fn poll_due(&mut self, cx: &mut Context<'_>) -> Poll<Request> {
         let (State::Read { held_until, .. }, Some(_)) = (&mut self.state, &self.held) else { return Poll::Pending };
         ready!(held_until.as_mut().poll(cx));
-        self.held.take().map_or(Poll::Pending, Poll::Ready)
+        self.held.take().map_or(Poll::Pending, |(request, _)| Poll::Ready(request))
     }
 
-    /// What was held back, when nothing follows: a heartbeat or a probe, whose answer Raft waits for.
+    /// What was held back, when nothing follows: a heartbeat or a probe, whose answer Raft waits for. The end of those
+    /// is known at once. Old news is of a stream that ends with its leader, and would wake the follower and renew its lease.
     pub(crate) fn last(&mut self) -> Option<Request> {
-        self.held.take()
+        self.held.take().filter(|(_, since)| since.elapsed() < SILENCE).map(|(request, _)| request)
     }
 }
 
@@ -132,7 +134,8 @@ mod tests {
         let mut news = News::new(SHARD);
         assert_eq!(told(&mut news, SILENCE / 4).await, [0, 4, 8]);
         assert!(timeout(SILENCE * 100, poll_fn(|cx| news.poll_due(cx))).await.is_err());
-        assert_eq!(committed(news.last()), Some(10));
+        assert_eq!(committed(news.last()), None);
+        assert_eq!([news.sift(request(None, 10)), news.last()].map(committed), [None, Some(10)]);
     }
 
     #[tokio::test(start_paused = true)]

@@ -1,15 +1,6 @@
-//! One beat for all groups of a node, in the place of the ticks of each.
+//! One beat for all groups of a node, in the place of a timer of each: heartbeats that leave together travel together.
 //!
-//! Raft's ticks wake every replica five times for each heartbeat, at moments of its own, mostly to find that nothing is due.
-//!
-//! | with each pulse, a replica that | |
-//! |---|---|
-//! | sleeps | is left alone |
-//! | leads | sends a heartbeat, unless entries do as well; has no ticks |
-//! | has heard its leader lately | has no ticks |
-//! | has not | has them, and so its election timeout |
-//!
-//! Ticks only begin elections. Leases are measured on the clock, with or without them. See `docs/rfd/0024-pulse.md`.
+//! With each pulse a leader that is awake sends one, unless entries do as well. See `docs/rfd/0024-pulse.md`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,10 +21,8 @@ pub(crate) async fn beat(replicas: impl Fn() -> Option<Vec<Arc<Receiver>>>, peri
         let Some(replicas) = replicas() else { return };
         for replica in replicas.iter().filter(|replica| replica.sleeper.trust().is_none()) {
             if replica.raft.server_metrics().borrow_watched().state.is_leader() {
-                replica.sleeper.note_leader();
                 replica.send_heartbeat(period / 2);
             }
-            replica.sleeper.set_ticks(period * 2);
         }
     }
 }

@@ -78,7 +78,6 @@ pub(crate) async fn leave(raft: &Raft, term: u64) {
     let last = raft.with_raft_state(|state| state.log_ids.last().copied()).await;
     // Both calls fail only when the group has stopped.
     if let Ok(last_log_id) = last {
-        let request = VoteRequest { vote: Vote::new(term + 1, NOBODY), last_log_id, leadership_transfer: false };
-        raft.vote(request).await.ok();
+        raft.vote(VoteRequest::new(Vote::new(term + 1, NOBODY), last_log_id)).await.ok();
     }
 }

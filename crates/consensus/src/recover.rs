@@ -23,7 +23,7 @@ use storage::{Batch, GroupId, Kv, KvError, MetaKey, Wal, WalError};
 use crate::codec::{self, DecodeError, proto};
 use crate::keys;
 use crate::machine::Record;
-use crate::types::{Command, Entry, Membership, Vote, log_id};
+use crate::types::{Entry, Membership, Vote, log_id};
 use crate::{Fence, Proposal, replica};
 
 /// Entries read at once.
@@ -148,7 +148,7 @@ pub async fn take_over(wal: &Wal, kv: &dyn Kv, remains: &Remains, takeover: Take
         .map_err(|error| RecoverError::Unreadable(remains.group, error.to_string()))?;
     let at = |offset| log_id(term.0, remains.last.1 + offset);
     let entries = vec![
-        codec::encode_entry(Entry::new(at(1), EntryPayload::<Command, u64, ()>::Normal(change))),
+        codec::encode_entry(Entry::new(at(1), EntryPayload::Normal(change))),
         codec::encode_entry(Entry::new(at(2), EntryPayload::Membership(membership))),
     ];
     let log = wal.group(remains.group);

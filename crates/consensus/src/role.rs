@@ -32,8 +32,9 @@ pub(crate) async fn watch_role(
     loop {
         let last = applied.borrow_and_update().log_id;
         let now = role_of(&server.borrow_and_update(), last);
-        if publish(store.group, &role, &pipeline, now) {
-            sleeper.note_new_role();
+        // Raft says that it stops before it says why. It has done both when it hangs up.
+        if now != Role::Stopped && publish(store.group, &role, &pipeline, now) {
+            sleeper.wake();
         }
         leaders.see(store.group, now);
         let is_waiting = matches!(now, Role::Leader { ready: false, .. });

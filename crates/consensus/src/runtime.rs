@@ -1,11 +1,13 @@
-//! The async runtime that openraft sees: tokio, with two changes.
+//! The async runtime that openraft sees: tokio, with a few changes.
 //!
 //! Randomness comes from a seed that travels from task to spawned task, so that a
 //! simulated node draws the same election timeouts in every run of a seed. And waits of
 //! a few microseconds return at once: tokio would round them up to its next millisecond,
 //! which is longer than the fsync whose completion openraft wants to batch with them.
 //!
-//! Time is that of the group's [`Clock`], which travels in the same way.
+//! Time is that of the group's [`Clock`], which travels in the same way. The [`watch`] channel is our own.
+
+mod watch;
 
 use std::cell::Cell;
 use std::future::Future;
@@ -72,7 +74,7 @@ impl AsyncRuntime for Runtime {
     type Timeout<R, T: Future<Output = R> + OptionalSend> = <TokioRuntime as AsyncRuntime>::Timeout<R, T>;
     type ThreadLocalRng = StdRng;
     type Mpsc = <TokioRuntime as AsyncRuntime>::Mpsc;
-    type Watch = <TokioRuntime as AsyncRuntime>::Watch;
+    type Watch = watch::Watch;
     type Oneshot = <TokioRuntime as AsyncRuntime>::Oneshot;
     type Mutex<T: OptionalSend + 'static> = <TokioRuntime as AsyncRuntime>::Mutex<T>;
 
@@ -146,7 +148,7 @@ mod tests {
         .await
     }
 
-    /// As the loop does that ticks for openraft. Time stands here until everybody waits.
+    /// As openraft does before a removed leader steps down. Time stands here until everybody waits.
     #[tokio::test(start_paused = true)]
     async fn who_insists_on_a_moment_gets_there() {
         let clock = std::sync::Arc::new(Clock::new());

@@ -1,4 +1,4 @@
-//! Groups without work sleep: no ticks, no heartbeats, no CPU, on any of their nodes.
+//! Groups without work sleep: no timers, no heartbeats, no CPU, on any of their nodes.
 //!
 //! ```text
 //!          idle ─▶ leader stops its clock, asks all replicas: same log, all applied?
@@ -26,7 +26,7 @@ use prost::Message;
 use storage::GroupId;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
-use crate::clock::{Clock, Instant};
+use crate::clock::Clock;
 use crate::codec::{self, proto};
 use crate::gather::{Gatherer, NODE};
 use crate::handler::Receiver;
@@ -48,7 +48,7 @@ pub(crate) struct Trust {
     pub(crate) term: u64,
 }
 
-/// The sleep of one replica, and its ticks.
+/// The sleep of one replica, and its election timer.
 pub(crate) struct Sleeper {
     raft: Raft,
     pub(crate) clock: Arc<Clock>,
@@ -64,8 +64,8 @@ struct State {
     holds: u32,
     /// Rounds since somebody did.
     idle_rounds: u32,
-    /// When it last heard its leader, or led.
-    led_at: Option<Instant>,
+    /// See [`crate::candidacy`].
+    may_campaign: bool,
 }
 
 /// Keeps a replica awake.
@@ -105,36 +105,25 @@ impl Sleeper {
         if state.asleep.is_some_and(|trust| trust.leader == leader) {
             Reached::LeaderDiedAsleep.note();
             self.rouse(&mut state, self.lease);
-            self.doubt(&mut state);
         }
     }
 
-    /// Whoever has a new role is awake, and may have to elect before the next pulse.
-    pub(crate) fn note_new_role(&self) {
+    /// From now on it has an election timer whenever it is awake.
+    pub(crate) fn allow_campaigns(&self) {
         let mut state = self.state();
-        self.rouse(&mut state, Duration::ZERO);
-        self.doubt(&mut state);
+        state.may_campaign = true;
+        self.set_timer(&state);
     }
 
-    pub(crate) fn note_leader(&self) {
-        self.state().led_at = Some(self.clock.now());
-    }
-
-    /// Raft ticks only where there was no sign of a leader within `patience`.
-    pub(crate) fn set_ticks(&self, patience: Duration) {
-        let state = self.state();
-        let is_led = state.led_at.is_some_and(|at| self.clock.elapsed(at) < patience);
-        self.raft.runtime_config().tick(state.asleep.is_none() && !is_led);
-    }
-
-    fn doubt(&self, state: &mut State) {
-        state.led_at = None;
-        self.raft.runtime_config().tick(true);
+    /// The timer waits in real time: it would fire again and again while the clock stands, and too late when that jumps.
+    fn set_timer(&self, state: &State) {
+        self.raft.runtime_config().elect(state.may_campaign && state.asleep.is_none());
     }
 
     fn rouse(&self, state: &mut State, skipped: Duration) {
         if state.asleep.take().is_some() {
             self.clock.start(skipped);
+            self.set_timer(state);
         }
     }
 
@@ -149,7 +138,7 @@ impl Sleeper {
             return false;
         }
         state.asleep = Some(trust);
-        self.raft.runtime_config().tick(false);
+        self.set_timer(&state);
         self.clock.stop();
         true
     }

@@ -6,7 +6,7 @@ mod copies;
 mod determinism;
 mod distance;
 mod founding;
-mod harness;
+pub(crate) mod harness;
 mod lease;
 mod majority;
 mod moves;

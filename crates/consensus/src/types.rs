@@ -27,6 +27,8 @@ impl openraft::RaftTypeConfig for TypeConfig {
     type Term = u64;
     type LeaderId = LeaderId;
     type Vote = Vote;
+    type Membership = Membership;
+    type MembershipEdit = openraft::ChangeMembers<u64, ()>;
     type Payload = Payload;
     type Entry = Entry;
     type AsyncRuntime = Runtime;
@@ -46,12 +48,12 @@ pub(crate) type LeaderId = leader_id_std::LeaderId<u64, u64>;
 pub(crate) type CommittedLeader = <LeaderId as RaftLeaderId>::Committed;
 pub(crate) type LogId = openraft::LogId<CommittedLeader>;
 pub(crate) type Vote = openraft::Vote<LeaderId>;
-pub(crate) type Payload = EntryPayload<Command, u64, ()>;
+pub(crate) type Payload = EntryPayload<Command, Membership>;
 pub(crate) type Entry = openraft::Entry<CommittedLeader, Payload>;
 pub(crate) type Membership = openraft::Membership<u64, ()>;
-pub(crate) type StoredMembership = openraft::StoredMembership<CommittedLeader, u64, ()>;
-pub(crate) type SnapshotMeta = openraft::SnapshotMeta<CommittedLeader, u64, ()>;
-pub(crate) type Snapshot = openraft::Snapshot<CommittedLeader, u64, (), SnapshotData>;
+pub(crate) type StoredMembership = openraft::StoredMembership<CommittedLeader, Membership>;
+pub(crate) type SnapshotMeta = openraft::SnapshotMeta<CommittedLeader, Membership>;
+pub(crate) type Snapshot = openraft::Snapshot<CommittedLeader, Membership, SnapshotData>;
 
 pub(crate) fn log_id(term: u64, index: u64) -> LogId {
     LogId::new(CommittedLeader::new(term), index)
@@ -59,7 +61,7 @@ pub(crate) fn log_id(term: u64, index: u64) -> LogId {
 
 /// A proposal as bytes: encoded once, then shared by WAL, replication and apply.
 /// It is a whole encoded `Entry` message, `term` included, because a proposal is only
-/// ever appended by the leader of the term it names.
+/// ever appended by the leader of the term it names. Empty while it is hollow, see [`crate::log::Filler`].
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Command {
     pub(crate) term: u64,

@@ -104,3 +104,13 @@ fn an_empty_membership_is_the_default() {
     assert_eq!(decode_stored_membership(Some((&stored).into())).unwrap(), stored);
     assert_eq!(decode_stored_membership(None).unwrap(), stored);
 }
+
+#[test]
+fn a_transfer_ends_only_the_lease_of_the_term_before() {
+    let from = |leadership_transfer, my_term| {
+        let request = proto::VoteRequest { vote: Some(Vote::new(7, 2).into()), last_log_id: None, leadership_transfer };
+        decode_vote_request(request, Vote::new_committed(my_term, 1)).unwrap().leadership_transfer_from
+    };
+    assert_eq!(from(true, 6), Some(Vote::new_committed(6, 1)));
+    assert_eq!([from(false, 6), from(true, 5), from(true, 7)], [None; 3]);
+}

@@ -13,7 +13,7 @@ use futures_util::stream::{self, FuturesOrdered};
 use futures_util::{Stream, StreamExt as _};
 use openraft::EntryPayload;
 use openraft::errors::NetworkError;
-use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendResult};
 use tokio::time::Instant;
 
 use super::{Client, Network, Rpc};
@@ -28,7 +28,7 @@ const IN_FLIGHT_MAX: usize = 8;
 const OLD_BYTES_MIN: u64 = 32 << 10;
 
 type Request = AppendEntriesRequest<TypeConfig>;
-type Answer = Rpc<StreamAppendResult<TypeConfig>>;
+type Answer = Rpc<AppendResult<TypeConfig>>;
 
 /// What Raft wants sent, as it becomes due.
 struct Due<'a, S> {
@@ -103,7 +103,7 @@ impl Client {
     /// Hands the request to the transport at once.
     fn send(&self, request: Request, share: Option<Share>, timeout: Duration) -> impl Future<Output = Answer> + Send {
         let Network { group, store, pace, .. } = &self.network;
-        let (previous, last) = (request.prev_log_id, request.entries.last().map(|entry| entry.log_id));
+        let last = request.entries.last().map(|entry| entry.log_id);
         let copied = share.as_ref().filter(|_| self.is_learner()).and_then(|_| self.old_bytes(&request.entries));
         let (began, answer) = (Instant::now(), self.append(request, timeout));
         async move {
@@ -117,7 +117,7 @@ impl Client {
             if let Some(bytes) = copied {
                 pace.spend(bytes, began.elapsed()).await;
             }
-            Ok(answer.into_stream_result(previous, last.or(previous)))
+            Ok(answer)
         }
     }
 

@@ -399,6 +399,22 @@ async fn who_handed_over_to_nobody_does_not_lead_any_more() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn who_handed_over_in_vain_and_is_elected_again_says_so() {
+    let cluster = Cluster::start(3, config()).await;
+    let (leader, term) = cluster.leader().await;
+    let (group, target) = (cluster.group(leader), [leader % 3 + 1]);
+    for other in cluster.up().into_iter().filter(|id| *id != leader) {
+        cluster.group(other).shared.raft.runtime_config().elect(false);
+    }
+    let cut_off = cut_off_in_a_hand_over(&cluster, leader, &target).await;
+    let (moved, ()) = tokio::join!(group.transfer_leader(base::NodeId(target[0])), cut_off);
+    assert!(matches!(moved, Err(ProposeError::Unknown(reason)) if reason.contains("did not take over")), "{moved:?}");
+    let (_, next) = cluster.leader_among(&[leader], term).await;
+    assert_eq!(next.0, term.0 + 1);
+    group.propose(proposal(next, 1, put("key", "1"))).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
 async fn who_does_not_wait_for_a_hand_over_leaves_no_leader_behind() {
     let cluster = Cluster::start(3, config()).await;
     let (leader, term) = cluster.leader().await;

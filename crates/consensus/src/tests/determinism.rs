@@ -45,7 +45,8 @@ fn run(seed: u64) -> Vec<String> {
                 trace.lock().unwrap().push(format!("{:?} round {round} {reply:?}", start.elapsed()));
             }
             after = term;
-            tokio::time::sleep(Duration::from_millis(300)).await;
+            // Who is back soon may be elected before any random timeout is over.
+            tokio::time::sleep(Duration::from_millis(300 * (round + 1))).await;
             cluster.restart(leader).await;
             watch(leader, &cluster);
         }

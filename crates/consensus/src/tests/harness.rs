@@ -20,7 +20,7 @@ use crate::{
 
 type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
-pub(super) const GROUP: GroupId = 7;
+pub(crate) const GROUP: GroupId = 7;
 /// Longer than any wait of a healthy cluster, in simulated time.
 pub(super) const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -155,7 +155,7 @@ impl Node {
 pub(super) struct Running {
     pub(super) host: Host,
     pub(super) group: Group,
-    wal: Wal,
+    pub(super) wal: Wal,
     writer: JoinSet<()>,
 }
 
@@ -312,13 +312,13 @@ pub(super) fn cell_key(key: &str) -> Vec<u8> {
     [&[0x01], key.as_bytes()].concat()
 }
 
-pub(super) fn put(key: &str, value: &str) -> Batch {
+pub(crate) fn put(key: &str, value: &str) -> Batch {
     let mut batch = Batch::default();
     batch.put(cell_key(key), value.as_bytes().to_vec());
     batch
 }
 
-pub(super) fn proposal(term: Term, seq: u64, batch: Batch) -> Proposal {
+pub(crate) fn proposal(term: Term, seq: u64, batch: Batch) -> Proposal {
     Proposal { fence: Fence { term, seq, shard_epoch: 1 }, writes: batch.into() }
 }
 

@@ -21,7 +21,7 @@ fn sleepless() -> Config {
 /// At how many moments a replica does anything, within [`PULSES`]. Raft publishes its metrics after each turn.
 async fn wake_ups(cluster: &Cluster, id: u64) -> usize {
     let mut metrics = cluster.group(id).shared.raft.metrics();
-    metrics.borrow_and_update();
+    drop(metrics.borrow_and_update());
     let (end, mut moments) = (Instant::now() + cluster.config.heartbeat_interval * PULSES, Vec::new());
     while timeout_at(end, metrics.changed()).await.is_ok() {
         moments.push(Instant::now());
@@ -58,8 +58,8 @@ async fn heartbeats_of_all_groups_are_one_message_for_each_node() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_follower_without_ticks_campaigns_when_its_lease_and_its_timeout_are_over() {
-    const TICK: Duration = Duration::from_millis(80);
+async fn a_follower_campaigns_when_its_lease_and_its_timeout_are_over() {
+    const ELECTION: Duration = Duration::from_millis(80);
     for phase in 0..20 {
         let mut cluster = Cluster::seeded(3, sleepless(), phase);
         for id in 1..=3 {
@@ -71,7 +71,7 @@ async fn a_follower_without_ticks_campaigns_when_its_lease_and_its_timeout_are_o
         cluster.crash(leader).await;
         let died = Instant::now();
         cluster.leader_among(&cluster.up(), term).await;
-        assert!(died.elapsed() <= cluster.config.election_timeout_max * 2 + TICK, "{phase}: {:?}", died.elapsed());
+        assert!(died.elapsed() <= cluster.config.election_timeout_max * 2 + ELECTION, "{phase}: {:?}", died.elapsed());
     }
 }
 
@@ -93,7 +93,7 @@ async fn a_group_that_is_stuck_at_a_far_follower_does_not_cost_the_others_their_
     let vote = VoteRequest {
         vote: Vote::new(term.0 + 1, 3),
         last_log_id: Some(log_id(term.0, 99)),
-        leadership_transfer: true,
+        leadership_transfer_from: Some(Vote::new_committed(term.0, leader)),
     };
     let stuck = cluster.group(2);
     assert!(timeout(Duration::from_secs(20), stuck.shared.raft.vote(vote)).await.is_err(), "it waits for its disk");

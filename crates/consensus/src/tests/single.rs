@@ -134,10 +134,15 @@ async fn a_state_ahead_of_the_log_is_durable_before_the_log_says_so() {
     let (_, term) = cluster.leader().await;
     let proposed = cluster.group(1).propose(proposal(term, 1, put("key", "value"))).await.unwrap();
     cluster.group(1).applied(proposed.index).await;
-    // The process ends; the log was not written, the state is in the page cache only.
+    // The process ends; of the log only the vote was written, the state is in the page cache only.
     let node = cluster.nodes.get_mut(&1).unwrap();
-    node.running.take().unwrap().host.kill().await;
-    node.disk = storage::MemoryDisk::new();
+    let running = node.running.take().unwrap();
+    running.host.kill().await;
+    let (done, cut) = tokio::sync::oneshot::channel();
+    running.wal.group(GROUP).truncate(0, Box::new(|result| drop(done.send(result))));
+    cut.await.unwrap().unwrap();
+    drop(running);
+    node.disk.power_cut(&mut || 0);
     cluster.restart(1).await;
     cluster.leader().await;
     let node = cluster.nodes.get_mut(&1).unwrap();

@@ -83,6 +83,21 @@ async fn a_leader_that_dies_while_all_sleep_is_replaced() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn who_wakes_up_late_has_only_its_election_timeout_left() {
+    for phase in 0..10 {
+        let (mut cluster, leader, term) = sleeping_cluster().await;
+        sleep(Duration::from_millis(3_000 + phase * 130)).await;
+        cluster.crash(leader).await;
+        let start = Instant::now();
+        for id in others(leader) {
+            cluster.group(id).leader_died(NodeId(leader));
+        }
+        cluster.leader_among(&others(leader), term).await;
+        assert!(start.elapsed() <= config().election_timeout_max, "{phase}: {:?}", start.elapsed());
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_leader_that_restarts_at_once_is_replaced() {
     let (mut cluster, leader, term) = sleeping_cluster().await;
     cluster.crash(leader).await;

@@ -64,7 +64,11 @@ impl StoreBuilder<TypeConfig, Log, Machine, Guard> for Builder {
         let kv = open_kv(self.engine, &path("kv"), PrefixExtractor::NONE, DiskReserve::Automatic).unwrap();
         let store = Store::open(GROUP, kv, vec![range()], None).unwrap();
         let log = Log::new(wal.group(GROUP), Arc::clone(&store.copies), 1 << 20);
-        Ok((Guard { wal, writer }, log, Machine::new(store, Arc::default(), CancellationToken::new().drop_guard())))
+        Ok((
+            Guard { wal, writer },
+            log.clone(),
+            Machine::new(store, log, Arc::default(), CancellationToken::new().drop_guard()),
+        ))
     }
 }
 
