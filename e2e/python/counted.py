@@ -18,15 +18,17 @@ from processes import resident_bytes
 from servers import DevServer, free_port
 
 WORKFLOWS = 200
-# The instructions are those of the build that is tested, with its assertions; a release needs half of them.
+# The instructions are those of the build that is tested, with our assertions and less optimized than a release.
 BOUNDS = {
-    "instructions": 3_500_000,
+    "instructions": 1_950_000,
     "syncs of the log": 5,
     # A busy machine needs fewer: what is said by then goes together.
     "writes to sockets": 10,
 }
 # Resident, with huge pages where there are any: then what is only reserved counts, too.
 SHARD_KB_MAX = 300
+# With assertions openraft checks all its state whenever it looks at any. No release does, and it takes more than all else together.
+SELF_CHECK = re.compile(r"fn=(<.* as validit::validate::Validate>::|<validit::)")
 SOCKET_WRITE = re.compile(r"(?:sendto|sendmsg|write|writev)\(\d+<(?:TCP|socket)")
 
 
@@ -48,15 +50,26 @@ def run(server: DevServer, count: int) -> None:
     assert report["verified"]["ok"] and report["completed"] == count, report
 
 
+def without_self_checks(profile: pathlib.Path) -> int:
+    """The sum of a file of cachegrind: the name of a function is followed by its lines, each with a count."""
+    total, is_counted = 0, True
+    for line in profile.read_text().splitlines():
+        if line.startswith("fn="):
+            is_counted = not SELF_CHECK.match(line)
+        elif is_counted and line[:1].isdigit():
+            total += int(line.split()[1])
+    return total
+
+
 def instructions(binary: str, folder: pathlib.Path) -> float:
     """Of the server outside of the kernel. What it takes to start is in both runs."""
     totals = []
     for count in (WORKFLOWS // 4, WORKFLOWS):
-        log = folder / f"valgrind-{count}"
-        around = ["valgrind", "--tool=cachegrind", "--cache-sim=no", "--cachegrind-out-file=/dev/null", f"--log-file={log}"]
+        log, profile = folder / f"valgrind-{count}", folder / f"profile-{count}"
+        around = ["valgrind", "--tool=cachegrind", "--cache-sim=no", f"--cachegrind-out-file={profile}", f"--log-file={log}"]
         with Watched(binary, str(folder / f"data-{count}"), around) as server:
             run(server, count)
-        totals.append(int(re.search(r"I\s+refs:\s+([\d,]+)", log.read_text())[1].replace(",", "")))
+        totals.append(without_self_checks(profile))
     return (totals[1] - totals[0]) / (WORKFLOWS - WORKFLOWS // 4)
 
 
