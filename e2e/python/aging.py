@@ -1,6 +1,6 @@
 """Whether a full node costs more than a new one: it is filled, and then takes turns with new ones.
 
-    python3 e2e/python/aging.py BINARY [PAIRS [closed|backlog|open [WORKFLOWS]]]
+    python3 e2e/python/aging.py BINARY [PAIRS [closed|backlog|open [WORKFLOWS [SHARDS]]]]
 
 closed   a million workflows are done and kept; later the clock is put forward (`faketime`), and retention removes them
 backlog  a million tasks wait in one queue, and are taken
@@ -60,6 +60,8 @@ class Full(DevServer):
     def __init__(self, binary: str, data: str, pairs: int, *options: str) -> None:
         self.http = free_port()
         self.pairs = pairs
+        # New nodes to compare it with have them too.
+        self.chosen = options
         self.environment: list[str] = []
         super().__init__(binary, data=data, options=("--headless", "--http-port", str(self.http), *options))
 
@@ -70,7 +72,7 @@ class Full(DevServer):
         return bench(self.binary, self, load)
 
     def beside_new(self, title: str, load: list[str], *of_new: list[str]) -> None:
-        compare(self.pairs, title, partial(self.bench, load), "new", partial(on_new_node, self.binary, *(of_new or [load])))
+        compare(self.pairs, title, partial(self.bench, load), "new", partial(on_new_node, self.binary, *(of_new or [load]), options=self.chosen))
 
     def work_beside_new(self, title: str) -> None:
         """Long turns show latencies; only short ones tell a tenth of the CPU from the noise of a shared machine."""
@@ -80,7 +82,7 @@ class Full(DevServer):
     def in_short_turns_with_new(self, title: str, load: list[str], *filling_of_new: list[str]) -> None:
         runs = []
         for _ in range(self.pairs):
-            with new_node(self.binary) as new:
+            with new_node(self.binary, *self.chosen) as new:
                 for filling in filling_of_new:
                     bench(self.binary, new, filling)
                 runs.append(in_short_turns(self.binary, (self, new), load))
@@ -148,7 +150,7 @@ class Full(DevServer):
 
 def closed(node: Full, count: int) -> None:
     later = clock_put_forward(100 * DAY_SECONDS)
-    small = [on_new_node(node.binary, exactly(5_000, "activities"))["server_resident_bytes"] / 1e6 for _ in range(node.pairs)]
+    small = [on_new_node(node.binary, exactly(5_000, "activities"), options=node.chosen)["server_resident_bytes"] / 1e6 for _ in range(node.pairs)]
     print(f"5,000 closed: {median(small):.0f} MB resident ({min(small):.0f} to {max(small):.0f})", flush=True)
     title = f"{count:,} closed"
     node.fill(title, count, [*exactly(count, "soak"), *NAME, "--server-data", node.data, "--chart", "soak.svg"])
@@ -196,9 +198,10 @@ def main() -> None:
     if len(sys.argv) < 2 or not set(sys.argv[3:4]) <= set(PARTS):
         sys.exit(__doc__)
     pairs = int(sys.argv[2]) if len(sys.argv) > 2 else 5
+    shards = ("--shards", sys.argv[5]) if len(sys.argv) > 5 else ()
     for name in sys.argv[3:4] or PARTS:
         part, count = PARTS[name]
-        with tempfile.TemporaryDirectory(prefix="perpetuo-aging-") as data, Full(sys.argv[1], data, pairs) as node:
+        with tempfile.TemporaryDirectory(prefix="perpetuo-aging-") as data, Full(sys.argv[1], data, pairs, *shards) as node:
             part(node, int(sys.argv[4]) if len(sys.argv) > 4 else count)
 
 

@@ -56,17 +56,23 @@ def main() -> None:
     if "temporal" in wanted and not official:
         sys.exit("`temporal`, the official CLI, is not on the path")
     rows = chosen(list(LOADS), sys.argv[4:])
-    with tempfile.TemporaryDirectory(prefix="peers-") as folder:
-        restate = Restate(folder) if "restate" in wanted else None
-        for name in rows:
-            load = LOADS[name]
-            ours = partial(on_new_nodes, binary, load.nodes, load.arguments(), options=load.options)
-            if restate:
+
+    def ours(load: Load) -> dict:
+        return on_new_nodes(binary, load.nodes, load.arguments(), options=load.options)
+
+    # One peer after the other, so that each has one table.
+    if "restate" in wanted:
+        with tempfile.TemporaryDirectory(prefix="peers-") as folder:
+            restate = Restate(folder)
+            for name in rows:
+                load = LOADS[name]
                 theirs = partial(restate.run, load.nodes, load.in_flight, load.activities, SECONDS, load.rate)
-                compare(pairs, name, ours, f"Restate {VERSION}", theirs)
-            if "temporal" in wanted and name in OF_OFFICIAL:
-                theirs = partial(on_new_node, binary, load.arguments(), server=official, options=("--log-level", "never"))
-                compare(pairs, name, ours, "Temporal", theirs)
+                compare(pairs, name, partial(ours, load), f"Restate {VERSION}", theirs)
+    if "temporal" in wanted:
+        for name in (name for name in rows if name in OF_OFFICIAL):
+            load = LOADS[name]
+            theirs = partial(on_new_node, binary, load.arguments(), server=official, options=("--log-level", "never"))
+            compare(pairs, name, partial(ours, load), "Temporal", theirs)
 
 
 main()
