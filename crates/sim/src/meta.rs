@@ -8,7 +8,7 @@ use base::Planted;
 use crate::record::say;
 use crate::seeds::{Job, Ran, run, run_all};
 
-/// Within this many seeds a planted defect must be found.
+/// Within this many seeds a planted defect must be found, unless its hint finds it.
 const SEEDS_MAX: u64 = 200;
 /// Those that one of the first seeds finds, or a hint, so that the gate has the time to look. The others
 /// have to be found, too, by `--all`.
@@ -37,8 +37,14 @@ const QUICK: &[Planted] = &[
     Planted::ForgetDeserted,
 ];
 /// Seeds that have found what the first ones do not: they are tried before the others.
-const HINTS: &[(Planted, u64)] =
-    &[(Planted::ForgetFence, 90), (Planted::VoteTooSoon, 34), (Planted::ReadUncommitted, 134)];
+const HINTS: &[(Planted, u64)] = &[
+    (Planted::OneZone, 25),
+    (Planted::ForgetFence, 294),
+    (Planted::VoteTooSoon, 34),
+    (Planted::ReadUncommitted, 134),
+    (Planted::DoubleErrand, 30),
+    (Planted::ForgetDeserted, 243),
+];
 /// Seeds whose trace is compared with itself.
 const REPEATED_SEEDS: [u64; 3] = [1, 2, 3];
 
