@@ -16,6 +16,7 @@ use tokio::time::Instant;
 const CONFIG: LsmConfig = LsmConfig {
     memtable_bytes: 256 << 10,
     cache_bytes: 1 << 20,
+    fence_cache_bytes: 4 << 10,
     has_thread: false,
     prefixes: history::PREFIXES,
     reserve: DiskReserve::Automatic,

@@ -14,7 +14,7 @@ const READS_PER_SLICE_UNHURRIED: usize = 4;
 /// After so many without rows, one behind the other, the store is asked where the next row of any table is.
 const EMPTY_CELLS_USUAL: usize = 8;
 /// The device is asked for a cell so many cells before its turn.
-const CELLS_AHEAD: u16 = 8;
+const CELLS_AHEAD: u16 = 16;
 /// Rows returned by one slice.
 pub(crate) const ROWS_PER_SLICE: usize = 256;
 /// It also ends with the row that brings it to so many bytes: one with a memo may have megabytes.

@@ -8,6 +8,7 @@
 //! A crash goes back to the last flush. What lives shorter than until the next one never
 //! reaches a file, not even as a deletion. See `docs/rfd/0012-state-without-a-journal.md`.
 
+mod ahead;
 mod arena;
 mod block;
 mod compaction;
@@ -24,6 +25,7 @@ mod page;
 mod prefetch;
 mod prefix;
 mod rows;
+mod section;
 mod survey;
 
 use std::io;
@@ -38,7 +40,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use self::file::{BlockCache, BlockWeight, SortedFile, Writer, file_name};
+use self::ahead::ReadAhead;
+use self::file::{Caches, SortedFile, Writer, file_name};
 use self::filter::KeyHash;
 use self::garbage::{Hidden, Newer, Older};
 use self::layer::{Found, Layer, Merge, Value, Way, join_ranges};
@@ -48,7 +51,7 @@ use self::merging::Merging;
 use self::prefetch::prefetch;
 pub use self::prefix::PrefixExtractor;
 use super::{Ahead, Batch, Kv, KvError, KvSnapshot, Op, Pairs, Scan};
-use crate::disk::{Disk, blocking};
+use crate::disk::{Disk, DiskFile, OpenMode, blocking};
 use crate::space::DiskReserve;
 
 /// How the engine uses memory, threads and its disk.
@@ -57,7 +60,10 @@ pub struct LsmConfig {
     /// Rows in memory are flushed by the engine itself when nobody has asked for a
     /// checkpoint until then. With twice as much there is no room; three times as much is kept at most.
     pub memtable_bytes: usize,
+    /// For blocks of rows.
     pub cache_bytes: u64,
+    /// For where those begin.
+    pub fence_cache_bytes: u64,
     /// Whether files are merged by a thread of the engine, or by who asks for a checkpoint.
     pub has_thread: bool,
     pub prefixes: PrefixExtractor,
@@ -71,6 +77,8 @@ impl Default for LsmConfig {
             // Well above what the log makes between two checkpoints: else each would follow a flush, and write next to nothing.
             memtable_bytes: 160 << 20,
             cache_bytes: 32 << 20,
+            // All of about a million small workflows.
+            fence_cache_bytes: 16 << 20,
             has_thread: true,
             prefixes: PrefixExtractor::NONE,
             reserve: DiskReserve::Automatic,
@@ -97,7 +105,8 @@ pub struct LsmKv {
 struct Shared {
     disk: Arc<dyn Disk>,
     config: LsmConfig,
-    cache: Arc<BlockCache>,
+    caches: Caches,
+    ahead: ReadAhead,
     state: RwLock<State>,
     flushing: Mutex<()>,
     merging: Mutex<Merging>,
@@ -197,13 +206,12 @@ impl Kv for LsmKv {
 
     fn read_ahead(&self, ahead: Ahead<'_>) {
         let version = Arc::clone(&self.shared.read().version);
-        let files = version.files.iter();
         match ahead {
             Ahead::Row(key) => {
                 let hash = KeyHash::of(key);
-                files.filter(|file| file.may_hold(hash)).for_each(|file| file.read_ahead(key));
+                self.shared.ahead.begin(key, version.files.iter().filter(|file| file.may_hold(hash)));
             }
-            Ahead::From(key) => version.files_with(version.prefixes.of_key(key)).for_each(|file| file.read_ahead(key)),
+            Ahead::From(key) => self.shared.ahead.begin(key, version.files_with(version.prefixes.of_key(key))),
         }
     }
 
@@ -396,14 +404,14 @@ impl Version {
     /// Those that may say anything of keys with the prefix; all without one.
     fn layers(&self, prefix: Option<KeyHash>) -> impl Iterator<Item = Layer<'_>> {
         let sealed = self.sealed.iter().map(|table| Layer::Memory(table));
-        sealed.chain(self.files_with(prefix).map(Layer::File))
+        sealed.chain(self.files_with(prefix).map(|file| Layer::File(file)))
     }
 
-    fn files_with(&self, prefix: Option<KeyHash>) -> impl Iterator<Item = &SortedFile> {
+    fn files_with(&self, prefix: Option<KeyHash>) -> impl Iterator<Item = &Arc<SortedFile>> {
         if let Some(prefix) = prefix {
             prefetch(self.files.iter().map(|file| file.touch_prefix(prefix)));
         }
-        self.files.iter().map(Arc::as_ref).filter(move |file| file.may_matter_to(prefix))
+        self.files.iter().filter(move |file| file.may_matter_to(prefix))
     }
 }
 
@@ -429,11 +437,10 @@ impl Shared {
         for name in names.iter().filter(|name| number_of(name).is_some_and(|number| !numbers.contains(&number))) {
             disk.remove(name).map_err(io)?;
         }
-        let blocks = config.cache_bytes as usize / block::BLOCK_BYTES;
-        let cache = Arc::new(BlockCache::with_weighter(blocks, config.cache_bytes, BlockWeight));
+        let caches = Caches::new(&config);
         let mut files = Vec::new();
         for &number in &numbers {
-            let file = SortedFile::open(&*disk, number, Arc::clone(&cache), config.prefixes);
+            let file = SortedFile::open(&*disk, number, &caches, config.prefixes);
             let file = file.map_err(|error| match error.kind() {
                 io::ErrorKind::NotFound => KvError::Damaged("a file that its manifest names is missing".into()),
                 _ => failed(&error),
@@ -445,7 +452,8 @@ impl Shared {
         Ok(Self {
             disk,
             config,
-            cache,
+            caches,
+            ahead: ReadAhead::default(),
             state: RwLock::new(State { active: Memtable::default(), version }),
             flushing: Mutex::new(()),
             merging: Mutex::new(Merging::new(config.prefixes)),
@@ -526,16 +534,13 @@ impl Shared {
         older: Older<'_>,
         look_up: &mut dyn FnMut() -> io::Result<()>,
     ) -> io::Result<Option<Arc<SortedFile>>> {
-        let number = {
-            let mut files = lock(&self.files);
-            files.last_number += 1;
-            files.last_number
-        };
+        let (number, scratch) = (self.next_number(), || self.scratch_file());
         let extractor = self.config.prefixes;
         let rows_max: u64 = layers.iter().map(|layer| layer.rows_max()).sum();
         let prefixes_max = layers.iter().map(|layer| layer.prefixes_max()).sum();
         let mut write = || {
-            let mut writer = Writer::create(&*self.disk, number, rows_max, extractor, prefixes_max)?;
+            let mut writer =
+                Writer::create(&*self.disk, number, &self.caches, &scratch, rows_max, extractor, prefixes_max)?;
             let mut merge = Merge::new(layers.iter().copied(), (Bound::Unbounded, Bound::Unbounded), Way::Bulk)?;
             let mut bytes = 0;
             while merge.advance()? {
@@ -560,7 +565,7 @@ impl Shared {
                     if older.may_hold_between(start, end)? { writer.add_range(start, end) } else { Ok(()) }
                 })?;
             }
-            writer.finish(Arc::clone(&self.cache))
+            writer.finish()
         };
         let written = write();
         if !matches!(written, Ok(Some(_)))
@@ -570,6 +575,20 @@ impl Shared {
             tracing::warn!(%error, file = file_name(number), "an unfinished file of the state could not be removed");
         }
         Ok(written?.map(Arc::new))
+    }
+
+    fn next_number(&self) -> u64 {
+        let mut files = lock(&self.files);
+        files.last_number += 1;
+        files.last_number
+    }
+
+    /// It has a name only for a moment. After a crash that is one of an unfinished file, which any version removes.
+    fn scratch_file(&self) -> io::Result<Arc<dyn DiskFile>> {
+        let name = file_name(self.next_number());
+        let file = self.disk.open(&name, OpenMode::CreateNew)?;
+        self.disk.remove(&name)?;
+        Ok(file)
     }
 
     /// Changes the list of files, durably, and forgets the `flushed` oldest sealed memtables.

@@ -9,6 +9,7 @@ mod kv_conformance;
 mod kv_model;
 mod lsm_cleaning;
 mod lsm_faults;
+mod lsm_fences;
 mod lsm_large_rows;
 mod lsm_merges;
 mod lsm_prefixes;

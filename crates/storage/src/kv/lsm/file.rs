@@ -4,31 +4,35 @@
 //! blocks of rows ─▶ blocks of deleted ranges ─▶ prefix filter ─▶ index ─▶ footer
 //! footer: magic | index offset u64 | index length u64 | crc32c of the index u32 | of the footer u32
 //! ```
-//! The index (where each block begins, and a filter of the keys) and the prefix filter stay in memory.
+//! The index has the [`Fences`] of rows and of ranges, and a filter of the keys. Both filters stay in memory.
 //!
 //! A *large row* is a block by itself, and its fence is its whole key: only who wants its value reads it. A gap of one byte
 //! before the block says so. Versions that do not know of that pass over it, and leave none in their own files.
 
 mod cursor;
+mod output;
 mod probe;
+mod spool;
 mod writer;
 
 use std::io;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use bytes::Bytes;
+use bytes::{Buf as _, Bytes};
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
 
 pub(super) use self::cursor::FileCursor;
 pub(super) use self::probe::{Item, Probe};
 pub(super) use self::writer::Writer;
+use super::LsmConfig;
 use super::block::{self, Block};
-use super::fences::{Fence, Fences};
+use super::fences::{Fence, Fences, FencesBuilder, LeafCache, leaf_cache};
 use super::filter::{Filter, KeyHash};
 use super::layer::{Found, Span, Way};
 use super::prefix::{PrefixExtractor, PrefixFilter};
+use super::section::{Section, ensure};
 use crate::disk::{Disk, DiskFile, OpenMode};
 use crate::kv::KeyRange;
 
@@ -36,14 +40,30 @@ const MAGIC: &[u8; 8] = b"PRPTSST1";
 const FOOTER_BYTES: usize = 32;
 
 /// Blocks in memory, by the number of the file and the offset.
-pub(super) type BlockCache = Cache<(u64, u64), Arc<Block>, BlockWeight>;
+type BlockCache = Cache<(u64, u64), Arc<Block>, BlockWeight>;
 
 #[derive(Clone)]
-pub(super) struct BlockWeight;
+struct BlockWeight;
 
 impl Weighter<(u64, u64), Arc<Block>> for BlockWeight {
     fn weight(&self, _: &(u64, u64), block: &Arc<Block>) -> u64 {
         block.bytes() as u64
+    }
+}
+
+/// What all files of a store share.
+pub(super) struct Caches {
+    blocks: Arc<BlockCache>,
+    leaves: Arc<LeafCache>,
+}
+
+impl Caches {
+    pub(super) fn new(&LsmConfig { cache_bytes, fence_cache_bytes, .. }: &LsmConfig) -> Self {
+        let blocks = cache_bytes as usize / block::BLOCK_BYTES;
+        Self {
+            blocks: Arc::new(Cache::with_weighter(blocks, cache_bytes, BlockWeight)),
+            leaves: leaf_cache(fence_cache_bytes),
+        }
     }
 }
 
@@ -69,66 +89,40 @@ pub(super) fn file_name(number: u64) -> String {
 }
 
 impl SortedFile {
-    pub(super) fn open(
-        disk: &dyn Disk,
-        number: u64,
-        cache: Arc<BlockCache>,
-        extractor: PrefixExtractor,
-    ) -> io::Result<Self> {
+    pub(super) fn open(disk: &dyn Disk, number: u64, caches: &Caches, extractor: PrefixExtractor) -> io::Result<Self> {
         let file = disk.open(&file_name(number), OpenMode::Existing)?;
-        let bytes = file.len()?;
-        let damaged = || damaged(number, "its index cannot be read");
-        let mut footer = [0; FOOTER_BYTES];
-        let footer_at = bytes.checked_sub(FOOTER_BYTES as u64).ok_or_else(damaged)?;
-        file.read_at(footer_at, &mut footer)?;
-        let mut fields = Fields(&footer);
-        let (magic, offset, len, crc) = (fields.take(8), fields.u64(), fields.u64(), fields.u32());
-        let is_whole = magic == Some(MAGIC) && fields.u32() == Some(crc32c::crc32c(&footer[..FOOTER_BYTES - 4]));
-        let (Some(offset), Some(len), true) = (offset, len, is_whole) else { return Err(damaged()) };
-        if offset.checked_add(len) != Some(footer_at) {
-            return Err(damaged());
+        let (mut opened, index_at) =
+            Self::read_index(file, number, caches).map_err(named(number, "its index cannot be read"))?;
+        if opened.blocks_end() != index_at {
+            let prefixes = PrefixFilter::read(&*opened.file, opened.blocks_end()..index_at);
+            let prefixes = prefixes.map_err(named(number, "its prefix filter cannot be read"))?;
+            opened.prefixes = prefixes.is_of(extractor).then_some(prefixes);
         }
-        let mut index = vec![0; usize::try_from(len).map_err(|_| damaged())?];
-        file.read_at(offset, &mut index)?;
-        if Some(crc32c::crc32c(&index)) != crc {
-            return Err(damaged());
-        }
-        let mut fields = Fields(&index);
-        let read = || {
-            let (facts, _for_older_versions) = (Facts { bytes, rows: fields.u64()? }, fields.u64()?);
-            let rows = fields.fences(0)?;
-            let ranges = fields.fences(rows.last().map_or(0, Fence::end))?;
-            Some(Self {
-                number,
-                facts,
-                file,
-                cache,
-                rows,
-                ranges,
-                filter: Filter::from_bytes(fields.0)?,
-                prefixes: None,
-            })
-        };
-        let mut opened = read().ok_or_else(damaged)?;
-        opened.prefixes = opened.read_prefixes(offset)?.filter(|filter| filter.is_of(extractor));
         Ok(opened)
     }
 
-    fn read_prefixes(&self, index_at: u64) -> io::Result<Option<PrefixFilter>> {
-        let damaged = || damaged(self.number, "its prefix filter cannot be read");
-        let at = self.blocks_end();
-        let len = index_at.checked_sub(at).and_then(|len| usize::try_from(len).ok()).ok_or_else(damaged)?;
-        if len == 0 {
-            return Ok(None);
-        }
-        let mut stored = vec![0; len];
-        self.file.read_at(at, &mut stored)?;
-        PrefixFilter::read(&stored).map(Some).ok_or_else(damaged)
+    /// Also says where that begins.
+    fn read_index(file: Arc<dyn DiskFile>, number: u64, caches: &Caches) -> io::Result<(Self, u64)> {
+        let bytes = file.len()?;
+        let footer_at = bytes.saturating_sub(FOOTER_BYTES as u64);
+        let footer: [u8; FOOTER_BYTES] = Section::new(&*file, footer_at..bytes).array()?;
+        let (magic, mut fields) = footer.split_at(MAGIC.len());
+        let (offset, len, crc) = (fields.get_u64_le(), fields.get_u64_le(), fields.get_u32_le());
+        ensure(magic == MAGIC && fields.get_u32_le() == crc32c::crc32c(&footer[..FOOTER_BYTES - 4]))?;
+        ensure(offset.checked_add(len) == Some(footer_at))?;
+        let mut index = Section::new(&*file, offset..footer_at);
+        let (facts, _for_older_versions) = (Facts { bytes, rows: index.u64()? }, index.u64()?);
+        let rows = FencesBuilder::new(number, &file, &caches.leaves, 0).read(&mut index)?;
+        let ranges = FencesBuilder::new(number, &file, &caches.leaves, rows.blocks_end()).read(&mut index)?;
+        let filter = Filter::read(&mut index)?;
+        index.check(crc)?;
+        let cache = Arc::clone(&caches.blocks);
+        Ok((Self { number, facts, file, cache, rows, ranges, filter, prefixes: None }, offset))
     }
 
     /// The offset behind the last block. No file is without any.
     pub(super) fn blocks_end(&self) -> u64 {
-        self.ranges.last().or(self.rows.last()).map_or(0, Fence::end)
+        self.ranges.blocks_end()
     }
 
     /// Whether it may have rows with the prefix, or deleted ranges within it.
@@ -173,14 +167,24 @@ impl SortedFile {
     }
 
     /// Of the one block that may have a row with the key.
-    fn fence_of(&self, key: &[u8], hash: KeyHash) -> Option<&Fence> {
-        let at = self.may_hold(hash).then(|| self.rows.of(key))??;
-        Some(&self.rows[at]).filter(|fence| fence.may_hold(key))
+    fn fence_of(&self, key: &[u8], hash: KeyHash) -> io::Result<Option<Fence>> {
+        if self.may_hold(hash)
+            && let Some(at) = self.rows.of(key)?
+        {
+            return Ok(Some(self.rows.at(at)?).filter(|fence| fence.may_hold(key)));
+        }
+        Ok(None)
     }
 
-    /// The block at which a read from this key on begins, unless that is the large row of another key.
+    /// Those for which [`Self::read_ahead`] would wait. False if there are none.
+    pub(super) fn read_fences_ahead(&self, key: &[u8]) -> bool {
+        self.rows.read_ahead(key)
+    }
+
+    /// The block at which a read from this key on begins, unless that is the large row of another key. Errors are left to the read.
     pub(super) fn read_ahead(&self, key: &[u8]) {
-        let mut fences = self.rows[self.rows.of(key).unwrap_or(0)..].iter().take(2);
+        let Ok(first) = self.rows.of(key) else { return };
+        let mut fences = (first.unwrap_or(0)..).take(2).map_while(|at| self.rows.get(at).ok()?);
         if let Some(fence) = fences.find(|fence| fence.may_hold(key))
             && !self.cache.contains_key(&(self.number, fence.offset))
         {
@@ -196,8 +200,8 @@ impl SortedFile {
         prefix: Option<KeyHash>,
         take: impl FnOnce(Found<'_>) -> T,
     ) -> io::Result<T> {
-        if let Some(fence) = self.fence_of(key, hash)
-            && let block = self.block(fence, true)?
+        if let Some(fence) = self.fence_of(key, hash)?
+            && let block = self.block(&fence, true)?
             && let Some(at) = block.find(key)
         {
             return Ok(take(block.row(at).1.map_or(Found::Deleted, Found::Value)));
@@ -208,11 +212,11 @@ impl SortedFile {
 
     /// The surroundings of the key that are deleted, or not, like it.
     pub(super) fn span(&self, key: &[u8]) -> io::Result<Span> {
-        let first_of = |at: usize| self.ranges.get(at).map(|fence| fence.from.clone());
-        let Some(at) = self.ranges.of(key) else {
-            return Ok(Span { until: first_of(0), ..Span::free() });
+        let first_of = |at: usize| io::Result::Ok(self.ranges.get(at)?.map(|fence| fence.key().into()));
+        let Some(at) = self.ranges.of(key)? else {
+            return Ok(Span { until: first_of(0)?, ..Span::free() });
         };
-        let block = self.block(&self.ranges[at], true)?;
+        let block = self.block(&self.ranges.at(at)?, true)?;
         let next = block.until(Bound::Included(key));
         // The fence is the first range's own key, so that one range at least begins before.
         let (start, end) = block.row(next.saturating_sub(1));
@@ -220,7 +224,7 @@ impl SortedFile {
         if key < end {
             return Ok(Span { from: Some(start.into()), until: Some(end.into()), is_deleted: true });
         }
-        let until = if next < block.len() { Some(block.row(next).0.into()) } else { first_of(at + 1) };
+        let until = if next < block.len() { Some(block.row(next).0.into()) } else { first_of(at + 1)? };
         Ok(Span { from: Some(end.into()), until, is_deleted: false })
     }
 
@@ -274,7 +278,7 @@ impl LargeValue<'_> {
 
     pub(super) fn read(self) -> io::Result<Bytes> {
         let block = self.file.block(self.fence, true)?;
-        if block.len() != 1 || *block.row(0).0 != *self.fence.from {
+        if block.len() != 1 || block.row(0).0 != self.fence.key() {
             return Err(self.file.damaged_at(self.fence));
         }
         Ok(Bytes::from_owner(OnlyValue(block)))
@@ -290,39 +294,13 @@ impl LargeValue<'_> {
     }
 }
 
-fn damaged(number: u64, reason: &str) -> io::Error {
+pub(super) fn damaged(number: u64, reason: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("{}: {reason}", file_name(number)))
 }
 
-/// Reads the index field by field.
-struct Fields<'a>(&'a [u8]);
-
-impl<'a> Fields<'a> {
-    fn take(&mut self, len: usize) -> Option<&'a [u8]> {
-        let (taken, rest) = self.0.split_at_checked(len)?;
-        self.0 = rest;
-        Some(taken)
-    }
-
-    fn u32(&mut self) -> Option<u32> {
-        Some(u32::from_le_bytes(self.take(4)?.try_into().ok()?))
-    }
-
-    fn u64(&mut self) -> Option<u64> {
-        Some(u64::from_le_bytes(self.take(8)?.try_into().ok()?))
-    }
-
-    /// Of blocks from `end` on, where those before them end.
-    fn fences(&mut self, mut end: u64) -> Option<Fences> {
-        let mut fences = Fences::default();
-        for _ in 0..self.u64()? {
-            let (offset, len, from) = (self.u64()?, self.u32()?, self.u32()?);
-            let fence = Fence { from: self.take(from as usize)?.into(), offset, len, is_large: offset > end };
-            end = fence.end();
-            fences.push(fence);
-        }
-        Some(fences.finish())
-    }
+/// For the errors of a [`Section`].
+fn named(number: u64, reason: &str) -> impl Fn(io::Error) -> io::Error {
+    move |error| if error.kind() == io::ErrorKind::InvalidData { damaged(number, reason) } else { error }
 }
 
 #[cfg(test)]
@@ -333,23 +311,27 @@ mod tests {
     fn recorded(stored: &[u8]) -> SortedFile {
         let disk = MemoryDisk::new();
         disk.open(&file_name(1), OpenMode::CreateNew).unwrap().write_at(0, stored).unwrap();
-        let cache = Arc::new(BlockCache::with_weighter(1, 0, BlockWeight));
-        SortedFile::open(&disk, 1, cache, PrefixExtractor::NONE).unwrap()
+        let caches = Caches::new(&LsmConfig { cache_bytes: 0, fence_cache_bytes: 0, ..LsmConfig::default() });
+        SortedFile::open(&disk, 1, &caches, PrefixExtractor::NONE).unwrap()
+    }
+
+    fn large(fences: &Fences) -> Vec<Fence> {
+        (0..fences.len()).map(|at| fences.at(at).unwrap()).filter(|fence| fence.is_large).collect()
     }
 
     #[test]
     fn large_rows_are_known_by_their_gaps() {
         let file = recorded(include_bytes!("../../../testdata/with-large-rows.sst"));
-        let large: Vec<_> = file.rows.iter().filter(|fence| fence.is_large).collect();
-        assert_eq!((file.rows.len(), file.ranges.len(), file.ranges[0].is_large), (4, 1, false));
-        assert_eq!(large.iter().map(|fence| &*fence.from).collect::<Vec<_>>(), [b"a-first", b"c-third", b"d-final"]);
-        assert!(large.into_iter().all(|fence| LargeValue { file: &file, fence }.read().unwrap() == vec![7; 40_000]));
+        assert_eq!((file.rows.len(), file.ranges.len(), large(&file.ranges).len()), (4, 1, 0));
+        let large = large(&file.rows);
+        assert_eq!(large.iter().map(Fence::key).collect::<Vec<_>>(), [b"a-first", b"c-third", b"d-final"]);
+        assert!(large.iter().all(|fence| LargeValue { file: &file, fence }.read().unwrap() == vec![7; 40_000]));
     }
 
     #[test]
     fn a_file_from_before_prefix_filters_is_read_for_any_prefix() {
         let file = recorded(include_bytes!("../../../testdata/without-prefix-filter.sst"));
-        assert!(file.rows.iter().all(|fence| !fence.is_large));
+        assert!(large(&file.rows).is_empty());
         assert!(file.may_hold_prefix(KeyHash::of(b"any")));
         let key = [0xF1, 0, 2];
         assert!(file.find(&key, KeyHash::of(&key), None, |found| matches!(found, Found::Value(_))).unwrap());

@@ -1,9 +1,12 @@
 //! Which keys a file may hold: a Bloom filter whose bits for one key lie in one cache line.
 //! About one of two hundred keys that are not there passes.
 
+use std::io;
+
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::prefetch::prefetch;
+use super::section::{PIECE_BYTES, Section, ensure};
 
 /// Only of new filters: those that are read have the size that they were given.
 const BITS_PER_KEY: u64 = 12;
@@ -47,15 +50,21 @@ impl Filter {
         self.lines = self.lines.chunks(factor).map(join).collect();
     }
 
-    pub(super) fn from_bytes(bytes: &[u8]) -> Option<Self> {
-        let (lines, rest) = bytes.as_chunks::<LINE_BYTES>();
-        let read = |line: &[u8; LINE_BYTES]| Line(std::array::from_fn(|at| u64::from_le_bytes(line.as_chunks().0[at])));
-        (rest.is_empty() && !lines.is_empty()).then(|| Self { lines: lines.iter().map(read).collect() })
+    /// Of all that is left of the section.
+    pub(super) fn read(stored: &mut Section<'_>) -> io::Result<Self> {
+        ensure(stored.left() > 0)?;
+        let mut lines = Vec::with_capacity(stored.left() / LINE_BYTES);
+        while stored.left() > 0 {
+            let (words, _) = stored.take(LINE_BYTES)?.as_chunks();
+            lines.push(Line(std::array::from_fn(|at| u64::from_le_bytes(words[at]))));
+        }
+        Ok(Self { lines })
     }
 
-    pub(super) fn write(&self, out: &mut Vec<u8>) {
-        out.reserve(self.lines.len() * LINE_BYTES);
-        self.lines.iter().flat_map(|line| line.0).for_each(|word| out.extend(word.to_le_bytes()));
+    /// As it is stored.
+    pub(super) fn pieces(&self) -> impl Iterator<Item = Vec<u8>> {
+        let stored = |lines: &[Line]| lines.iter().map(|line| line.0.map(u64::to_le_bytes)).collect::<Vec<_>>();
+        self.lines.chunks(PIECE_BYTES / LINE_BYTES).map(move |lines| stored(lines).into_flattened().into_flattened())
     }
 
     /// Before many keys are added or asked for.
@@ -109,6 +118,7 @@ fn probes(key: KeyHash) -> impl Iterator<Item = (usize, u64)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::{Disk as _, MemoryDisk, OpenMode};
 
     const KEYS: u32 = 20_000;
 
@@ -123,9 +133,9 @@ mod tests {
         (0..KEYS).for_each(|number| filter.add(hash(number)));
         filter.fit(KEYS.into());
         assert!(filter.lines.len() <= 2 * lines_for(KEYS.into()), "{} lines for {keys_max}", filter.lines.len());
-        let mut bytes = Vec::new();
-        filter.write(&mut bytes);
-        let filter = Filter::from_bytes(&bytes).expect("as it was written");
+        let file = MemoryDisk::new().open("file", OpenMode::CreateNew).unwrap();
+        filter.pieces().for_each(|piece| file.write_at(file.len().unwrap(), &piece).unwrap());
+        let filter = Filter::read(&mut Section::new(&*file, 0..file.len().unwrap())).expect("as it was written");
         assert!((0..KEYS).all(|number| filter.may_hold(hash(number))));
         let wrong = (KEYS..2 * KEYS).filter(|&number| filter.may_hold(hash(number))).count();
         assert!(wrong < KEYS as usize / 170, "{wrong} of {KEYS}");

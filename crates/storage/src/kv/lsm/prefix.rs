@@ -7,11 +7,14 @@
 //! This lies between the last block of a file and its index, where versions that do not know of it never look. Files
 //! that they wrote have none, and are read in any case.
 
-use std::ops::Bound;
+use std::io;
+use std::ops::{Bound, Range};
 
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::filter::{Filter, KeyHash};
+use super::section::Section;
+use crate::disk::DiskFile;
 use crate::kv::{KeyRange, behind_prefix};
 
 /// Tells which rows belong together, and which are read without any other.
@@ -112,34 +115,22 @@ impl PrefixFilter {
         self.filter.touch(prefix)
     }
 
-    pub(super) fn write(&self, out: &mut Vec<u8>) {
-        let at = out.len();
-        out.extend([0; 4]);
-        out.extend(self.extractor_id.to_le_bytes());
-        out.extend(self.count.to_le_bytes());
-        out.push(self.has_wide_ranges.into());
-        self.filter.write(out);
-        let crc = crc32c::crc32c(&out[at + 4..]);
-        out[at..at + 4].copy_from_slice(&crc.to_le_bytes());
+    /// As it is stored.
+    pub(super) fn pieces(&self) -> impl Iterator<Item = Vec<u8>> {
+        let head =
+            [&self.extractor_id.to_le_bytes()[..], &self.count.to_le_bytes(), &[self.has_wide_ranges.into()]].concat();
+        let crc = self.filter.pieces().fold(crc32c::crc32c(&head), |crc, piece| crc32c::crc32c_append(crc, &piece));
+        [crc.to_le_bytes().to_vec(), head].into_iter().chain(self.filter.pieces())
     }
 
-    /// `None` when the bytes are not what was written.
-    pub(super) fn read(stored: &[u8]) -> Option<Self> {
-        let (crc, covered) = stored.split_first_chunk()?;
-        if crc32c::crc32c(covered) != u32::from_le_bytes(*crc) {
-            return None;
-        }
-        let (extractor_id, rest) = covered.split_first_chunk()?;
-        let (count, rest) = rest.split_first_chunk()?;
-        let (has_wide_ranges, filter) = rest.split_first()?;
-        Some(Self {
-            extractor_id: u64::from_le_bytes(*extractor_id),
-            filter: Filter::from_bytes(filter)?,
-            count: u64::from_le_bytes(*count),
-            last: None,
-            of_block: Vec::new(),
-            has_wide_ranges: *has_wide_ranges != 0,
-        })
+    pub(super) fn read(file: &dyn DiskFile, bytes: Range<u64>) -> io::Result<Self> {
+        let behind_crc = bytes.start + size_of::<u32>() as u64;
+        let crc = Section::new(file, bytes.start..behind_crc).u32()?;
+        let mut covered = Section::new(file, behind_crc..bytes.end);
+        let (extractor_id, count, has_wide_ranges) = (covered.u64()?, covered.u64()?, covered.array()? != [0]);
+        let filter = Filter::read(&mut covered)?;
+        covered.check(crc)?;
+        Ok(Self { extractor_id, filter, count, last: None, of_block: Vec::new(), has_wide_ranges })
     }
 }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::{LargeValue, SortedFile};
 use crate::kv::KeyRange;
 use crate::kv::lsm::block::Block;
-use crate::kv::lsm::fences::Fences;
+use crate::kv::lsm::fences::{Fence, Fences};
 use crate::kv::lsm::layer::{Span, Value, Way};
 
 pub(in crate::kv::lsm) struct FileCursor<'a> {
@@ -18,13 +18,15 @@ pub(in crate::kv::lsm) struct FileCursor<'a> {
     at: At,
     fence: usize,
     row: usize,
+    /// The far end of the next block on its way, once it was asked for: each deleted row does.
+    beyond: Option<Fence>,
 }
 
 /// The block with the current row.
 enum At {
     Small(Arc<Block>),
     /// It is not read.
-    Large,
+    Large(Fence),
     End,
 }
 
@@ -32,7 +34,7 @@ impl At {
     fn rows(&self) -> usize {
         match self {
             Self::Small(block) => block.len(),
-            Self::Large => 1,
+            Self::Large(_) => 1,
             Self::End => 0,
         }
     }
@@ -40,7 +42,7 @@ impl At {
 
 impl<'a> FileCursor<'a> {
     pub(super) fn new(file: &'a SortedFile, fences: &'a Fences, bounds: KeyRange<'a>, way: Way) -> io::Result<Self> {
-        let mut cursor = Self { file, fences, bounds, way, at: At::End, fence: 0, row: 0 };
+        let mut cursor = Self { file, fences, bounds, way, at: At::End, fence: 0, row: 0, beyond: None };
         cursor.seek(if way == Way::Descending { bounds.1 } else { bounds.0 })?;
         Ok(cursor)
     }
@@ -52,12 +54,12 @@ impl<'a> FileCursor<'a> {
 
     fn seek_ahead(&mut self, start: Bound<&[u8]>) -> io::Result<()> {
         self.enter_ahead(match start {
-            Bound::Included(key) | Bound::Excluded(key) => self.fences.of(key).unwrap_or(0),
+            Bound::Included(key) | Bound::Excluded(key) => self.fences.of(key)?.unwrap_or(0),
             Bound::Unbounded => 0,
         })?;
         self.row = match &self.at {
             At::Small(block) => block.before(start),
-            At::Large => usize::from(!is_from(&self.fences[self.fence].from, start)),
+            At::Large(fence) => usize::from(!is_from(fence.key(), start)),
             At::End => return Ok(()),
         };
         if self.row == self.at.rows() { self.enter_ahead(self.fence + 1) } else { Ok(()) }
@@ -65,8 +67,8 @@ impl<'a> FileCursor<'a> {
 
     fn seek_back(&mut self, end: Bound<&[u8]>) -> io::Result<()> {
         self.enter_before(match end {
-            Bound::Included(key) => self.fences.of(key).map_or(0, |fence| fence + 1),
-            Bound::Excluded(key) => self.fences.before(key),
+            Bound::Included(key) => self.fences.of(key)?.map_or(0, |fence| fence + 1),
+            Bound::Excluded(key) => self.fences.before(key)?,
             Bound::Unbounded => self.fences.len(),
         })?;
         let At::Small(block) = &self.at else { return Ok(()) };
@@ -80,7 +82,10 @@ impl<'a> FileCursor<'a> {
             Way::Descending => (self.fence.checked_sub(1), span.from.as_deref().map(Bound::Excluded)),
             Way::Ascending | Way::Bulk => (Some(self.fence + 2), span.until.as_deref().map(Bound::Included)),
         };
-        let spares = fence.and_then(|fence| self.fences.get(fence)).is_some_and(|fence| span.holds(&fence.from));
+        if let (None, Some(fence)) = (&self.beyond, fence) {
+            self.beyond = self.fences.get(fence)?;
+        }
+        let spares = self.beyond.as_ref().is_some_and(|fence| span.holds(fence.key()));
         match edge {
             Some(edge) if spares => self.seek(edge),
             _ => self.advance(),
@@ -93,10 +98,7 @@ impl<'a> FileCursor<'a> {
                 let (key, value) = block.row(self.row);
                 (key, value.into())
             }
-            At::Large => {
-                let fence = &self.fences[self.fence];
-                (&*fence.from, Value::Large(LargeValue { file: self.file, fence }))
-            }
+            At::Large(fence) => (fence.key(), Value::Large(LargeValue { file: self.file, fence })),
             At::End => return None,
         };
         let is_within =
@@ -117,29 +119,30 @@ impl<'a> FileCursor<'a> {
 
     /// To the first row of this block, unless it begins behind the bounds.
     fn enter_ahead(&mut self, fence: usize) -> io::Result<()> {
-        let is_wanted = self.fences.get(fence).is_some_and(|fence| is_until(&fence.from, self.bounds.1));
-        self.row = 0;
-        self.enter(is_wanted.then_some(fence))
+        let wanted = self.fences.get(fence)?.filter(|fence| is_until(fence.key(), self.bounds.1));
+        (self.fence, self.row) = (fence, 0);
+        self.enter(wanted)
     }
 
     /// To the last row of the block before this one, unless it ends before the bounds.
     fn enter_before(&mut self, fence: usize) -> io::Result<()> {
-        let is_wanted = match (self.fences.get(fence), self.bounds.0) {
-            (Some(fence), Bound::Included(start) | Bound::Excluded(start)) => *start < *fence.from,
+        let is_wanted = match (self.fences.get(fence)?, self.bounds.0) {
+            (Some(fence), Bound::Included(start) | Bound::Excluded(start)) => start < fence.key(),
             _ => true,
         };
-        self.enter(fence.checked_sub(1).filter(|_| is_wanted))?;
+        self.fence = fence.saturating_sub(1);
+        self.enter(if is_wanted && fence > 0 { self.fences.get(self.fence)? } else { None })?;
         self.row = self.at.rows().saturating_sub(1);
         Ok(())
     }
 
-    fn enter(&mut self, fence: Option<usize>) -> io::Result<()> {
-        self.at = match fence.map(|fence| &self.fences[fence]) {
-            Some(fence) if fence.is_large => At::Large,
-            Some(fence) => At::Small(self.file.block(fence, self.way != Way::Bulk)?),
+    fn enter(&mut self, fence: Option<Fence>) -> io::Result<()> {
+        self.at = match fence {
+            Some(fence) if fence.is_large => At::Large(fence),
+            Some(fence) => At::Small(self.file.block(&fence, self.way != Way::Bulk)?),
             None => At::End,
         };
-        self.fence = fence.unwrap_or(self.fence);
+        self.beyond = None;
         Ok(())
     }
 }

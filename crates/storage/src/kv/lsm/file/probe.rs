@@ -32,8 +32,8 @@ impl<'a> Probe<'a> {
 
     /// A value or a deletion.
     pub(in crate::kv::lsm) fn has_row(&mut self, key: &[u8], hash: KeyHash) -> io::Result<bool> {
-        match self.file.fence_of(key, hash) {
-            Some(fence) => Ok(fence.is_large || self.block(fence)?.find(key).is_some()),
+        match self.file.fence_of(key, hash)? {
+            Some(fence) => Ok(fence.is_large || self.block(&fence)?.find(key).is_some()),
             None => Ok(false),
         }
     }
@@ -49,13 +49,13 @@ impl<'a> Probe<'a> {
 
     /// What takes the byte at `offset`, were all of its block compressed alike. It is below [`SortedFile::blocks_end`].
     pub(in crate::kv::lsm) fn item_at(&mut self, offset: u64) -> io::Result<Item> {
-        let is_row = self.file.rows.last().is_some_and(|last| offset < last.end());
+        let is_row = offset < self.file.rows.blocks_end();
         let fences = if is_row { &self.file.rows } else { &self.file.ranges };
-        let fence = &fences[fences.partition_point(|fence| fence.end() <= offset)];
+        let fence = fences.over(offset)?;
         if fence.is_large {
-            return Ok(Item::Value { key: fence.from.clone() });
+            return Ok(Item::Value { key: fence.key().into() });
         }
-        Ok(match self.block(fence)?.row_at(offset - fence.offset, fence.len.into()) {
+        Ok(match self.block(&fence)?.row_at(offset - fence.offset, fence.len.into()) {
             (key, None) => Item::Deletion { key: key.into() },
             (key, Some(_)) if is_row => Item::Value { key: key.into() },
             (start, Some(end)) => Item::Range { start: start.into(), end: end.into() },
