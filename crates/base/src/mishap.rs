@@ -16,6 +16,8 @@ const LASTS_MAX_MILLIS: u64 = 600;
 pub enum Mishap {
     /// Raft refuses a proposal, and takes the one behind it: its lease came back in between.
     RefusedForAMoment,
+    /// Leadership is handed over before that proposal is made again, so that the log keeps the gap for good.
+    DeposedWithGap,
     /// Another shard did what it was asked for, and its answer is lost.
     AnswerLost,
     /// Matching has a task that was started already: the last owner of its partition had it, too.
@@ -42,6 +44,7 @@ impl Mishap {
             Self::RefusedForAMoment | Self::HollowEntry => 32,
             // There are few.
             Self::AnswerLost | Self::TaskKept => 6,
+            Self::DeposedWithGap => 3,
         }
     }
 

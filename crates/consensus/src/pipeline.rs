@@ -102,6 +102,11 @@ impl State {
         !self.waiting.is_empty() || !self.struck.is_empty()
     }
 
+    /// Whether there is a proposal behind the first that waits.
+    fn has_gap(&self) -> bool {
+        self.waiting.first_key_value().is_some_and(|(first, _)| *first < self.accepted)
+    }
+
     fn end(&mut self, leader: Option<NodeId>) {
         self.over = true;
         let held = std::mem::take(&mut self.held).into_values();
@@ -280,6 +285,9 @@ impl Pipeline {
             while self.lock().is_behind() {
                 tokio::time::sleep(RETRY_INTERVAL).await;
                 if self.refuse_struck() {
+                    if self.lock().has_gap() && Mishap::DeposedWithGap.strikes() {
+                        depose(&raft).await;
+                    }
                     tokio::time::sleep(Mishap::RefusedForAMoment.lasts()).await;
                 }
                 self.retry(&raft);
@@ -387,6 +395,16 @@ impl Pipeline {
             _ => ProposeError::Unknown("the log entry was discarded"),
         };
         drop(waiting.reply.send(Err(reply)));
+    }
+}
+
+/// See [`Mishap::DeposedWithGap`].
+async fn depose(raft: &Raft) {
+    let metrics = raft.metrics().borrow_watched().clone();
+    let successor = metrics.membership_config.voter_ids().find(|voter| *voter != metrics.id);
+    if let Some(successor) = successor {
+        // One that has stopped leads no more either.
+        raft.trigger().transfer_leader(successor).await.ok();
     }
 }
 

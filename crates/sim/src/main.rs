@@ -7,6 +7,7 @@
 
 mod agree;
 mod case;
+mod circles;
 mod client;
 mod clock;
 mod invariants;
@@ -35,6 +36,7 @@ use anyhow::Context as _;
 use base::Planted;
 use case::Case;
 use clap::Parser;
+use tracing_subscriber::prelude::*;
 
 /// The server's own.
 #[global_allocator]
@@ -86,14 +88,16 @@ struct Args {
 
 fn main() -> ExitCode {
     let args = Args::parse();
-    if let Some(filter) = &args.log {
-        let _ = tracing_subscriber::fmt()
-            .with_env_filter(tracing_subscriber::EnvFilter::new(filter))
+    let log = args.log.as_ref().map(|filter| {
+        tracing_subscriber::fmt::layer()
             .with_timer(clock::Simulated)
             .with_ansi(false)
             .with_writer(std::io::stderr)
-            .try_init();
-    }
+            .with_filter(tracing_subscriber::EnvFilter::new(filter))
+    });
+    // Side by side, as layers that each have a filter: then no other line is even made.
+    let layers: Vec<_> = log.map(|log| log.boxed()).into_iter().chain([circles::layer().boxed()]).collect();
+    tracing_subscriber::registry().with(layers).init();
     match args {
         Args { seed: Some(seed), .. } => alone(&Case::of(seed), &args),
         Args { case: Some(ref path), .. } => match read(path) {

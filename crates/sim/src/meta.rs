@@ -8,7 +8,7 @@ use base::Planted;
 use crate::record::say;
 use crate::seeds::{Job, Ran, run, run_all};
 
-/// Within this many seeds a planted defect must be found, unless its hint finds it.
+/// Within this many seeds a planted defect must be found.
 const SEEDS_MAX: u64 = 200;
 /// Those that one of the first seeds finds, or a hint, so that the gate has the time to look. The others
 /// have to be found, too, by `--all`.
@@ -35,15 +35,15 @@ const QUICK: &[Planted] = &[
     Planted::RoundTimerDown,
     Planted::HandOutTwice,
     Planted::ForgetDeserted,
+    Planted::ForgetFence,
 ];
 /// Seeds that have found what the first ones do not: they are tried before the others.
 const HINTS: &[(Planted, u64)] = &[
     (Planted::OneZone, 25),
-    (Planted::ForgetFence, 294),
+    (Planted::ForgetFence, 15),
     (Planted::VoteTooSoon, 34),
     (Planted::ReadUncommitted, 134),
     (Planted::DoubleErrand, 30),
-    (Planted::ForgetDeserted, 243),
 ];
 /// Seeds whose trace is compared with itself.
 const REPEATED_SEEDS: [u64; 3] = [1, 2, 3];
@@ -112,6 +112,11 @@ fn judged(ran: &Ran) -> Result<String, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn hints_only_save_time() {
+        assert!(HINTS.iter().all(|(_, seed)| (1..=SEEDS_MAX).contains(seed)), "make the defect more common instead");
+    }
 
     #[test]
     fn a_run_that_only_dies_has_found_nothing() {

@@ -16,7 +16,7 @@ use crate::nemesis::{self, CHAOS, Fault, LATENCY_MAX};
 use crate::node::Life;
 use crate::record::{Counts, Record, say};
 use crate::watchdog::{self, Watch};
-use crate::{invariants, users};
+use crate::{circles, invariants, users};
 
 /// Clients know only them; one more may join.
 pub(crate) const FOUNDERS: usize = 3;
@@ -47,6 +47,7 @@ pub(crate) fn one(case: &Case, quiet: bool, watch: Option<Watch>) -> ExitCode {
         Ok(Ok(())) => {
             let mut violations = invariants::check(&record.events());
             violations.extend(hoarded());
+            violations.extend(circles::violation());
             violations
         }
         Err(_) => vec!["no panics violated: see above".to_owned()],

@@ -283,6 +283,13 @@ impl Dispatch {
         self.forget(run, kind, &reference);
     }
 
+    /// Whether the last word of this shard on a workflow task is that it goes to a sticky queue.
+    pub(super) fn is_sticky(&self, run: &RunKey, reference: &TaskRef) -> bool {
+        let TaskRef { scheduled_event_id, stamp, .. } = *reference;
+        let key = TaskKey { run: run.clone(), kind: TaskKind::Workflow, scheduled_event_id, stamp };
+        self.outstanding.get(&key).is_some_and(|standing| standing.queue.is_sticky)
+    }
+
     /// Matching has the task no more: it is being started, or came back.
     pub(super) fn forget(&mut self, run: &RunKey, kind: TaskKind, reference: &TaskRef) {
         let TaskRef { scheduled_event_id, stamp, .. } = *reference;

@@ -119,6 +119,8 @@ impl Leader {
     pub(super) fn sticky_queue_unavailable(&mut self, request: StickyQueueUnavailable) -> Result<Answer, Fault> {
         let task = request.task.unwrap_or_default();
         let run = run_of(&task);
+        // The request may be a repeated one.
+        let is_news = self.dispatch.is_sticky(&run, &task);
         self.dispatch.forget(&run, TaskKind::Workflow, &task);
         if !self.load(&run)? {
             return Ok(Answer::task_gone());
@@ -131,6 +133,17 @@ impl Leader {
             pending.stamp == task.stamp && pending.scheduled_event_id == task.scheduled_event_id
         };
         let Some(pending) = pending.filter(is_same) else { return Ok(Answer::task_gone()) };
+        if is_news {
+            // The simulation counts these.
+            tracing::debug!(
+                name: "task_returned",
+                term = self.term.0,
+                run_id = task.run_id,
+                scheduled_event_id = task.scheduled_event_id,
+                stamp = task.stamp,
+                "a task has come back from its sticky queue"
+            );
+        }
         if pending.normal_queue.is_some() {
             self.dispatch.push_returned(&run, pending, self.context.config.dispatch_tasks_max);
         }
