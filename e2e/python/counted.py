@@ -13,6 +13,7 @@ import subprocess
 import sys
 import tempfile
 import urllib.request
+from collections import Counter
 
 from processes import resident_bytes
 from servers import DevServer, free_port
@@ -21,13 +22,15 @@ WORKFLOWS = 200
 # The instructions are those of the build that is tested, with our assertions and less optimized than a release.
 BOUNDS = {
     "instructions": 1_950_000,
+    "instructions of openraft's checks": 2_450_000,
     "syncs of the log": 5,
     # A busy machine needs fewer: what is said by then goes together.
     "writes to sockets": 10,
 }
 # Resident, with huge pages where there are any: then what is only reserved counts, too.
 SHARD_KB_MAX = 300
-# With assertions openraft checks all its state whenever it looks at any. No release does, and it takes more than all else together.
+# With assertions openraft checks all its state whenever it looks at any. No release does, and it takes more than all else together:
+# in one sum it would hide what the rest grows by.
 SELF_CHECK = re.compile(r"fn=(<.* as validit::validate::Validate>::|<validit::)")
 SOCKET_WRITE = re.compile(r"(?:sendto|sendmsg|write|writev)\(\d+<(?:TCP|socket)")
 
@@ -50,18 +53,18 @@ def run(server: DevServer, count: int) -> None:
     assert report["verified"]["ok"] and report["completed"] == count, report
 
 
-def without_self_checks(profile: pathlib.Path) -> int:
-    """The sum of a file of cachegrind: the name of a function is followed by its lines, each with a count."""
-    total, is_counted = 0, True
+def sums(profile: pathlib.Path) -> Counter[str]:
+    """Of a file of cachegrind: the name of a function is followed by its lines, each with a count."""
+    totals, name = Counter(), "instructions"
     for line in profile.read_text().splitlines():
         if line.startswith("fn="):
-            is_counted = not SELF_CHECK.match(line)
-        elif is_counted and line[:1].isdigit():
-            total += int(line.split()[1])
-    return total
+            name = "instructions of openraft's checks" if SELF_CHECK.match(line) else "instructions"
+        elif line[:1].isdigit():
+            totals[name] += int(line.split()[1])
+    return totals
 
 
-def instructions(binary: str, folder: pathlib.Path) -> float:
+def instructions(binary: str, folder: pathlib.Path) -> dict[str, float]:
     """Of the server outside of the kernel. What it takes to start is in both runs."""
     totals = []
     for count in (WORKFLOWS // 4, WORKFLOWS):
@@ -69,8 +72,8 @@ def instructions(binary: str, folder: pathlib.Path) -> float:
         around = ["valgrind", "--tool=cachegrind", "--cache-sim=no", f"--cachegrind-out-file={profile}", f"--log-file={log}"]
         with Watched(binary, str(folder / f"data-{count}"), around) as server:
             run(server, count)
-        totals.append(without_self_checks(profile))
-    return (totals[1] - totals[0]) / (WORKFLOWS - WORKFLOWS // 4)
+        totals.append(sums(profile))
+    return {name: (totals[1][name] - totals[0][name]) / (WORKFLOWS - WORKFLOWS // 4) for name in BOUNDS if "instructions" in name}
 
 
 def metric(port: int, name: str) -> float:
@@ -111,7 +114,7 @@ def shard_kb(binary: str, folder: pathlib.Path) -> float:
 def main() -> None:
     with tempfile.TemporaryDirectory(prefix="perpetuo-counted-") as folder:
         path = pathlib.Path(folder)
-        counted = calls(sys.argv[1], path) | {"instructions": instructions(sys.argv[1], path)}
+        counted = calls(sys.argv[1], path) | instructions(sys.argv[1], path)
         each = shard_kb(sys.argv[1], path)
     too_many = [name for name, bound in BOUNDS.items() if counted[name] > bound]
     for name, bound in BOUNDS.items():
