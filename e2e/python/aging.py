@@ -1,12 +1,13 @@
 """Whether a full node costs more than a new one: it is filled, and then takes turns with new ones.
 
-    python3 e2e/python/aging.py BINARY [PAIRS [closed|backlog|open [WORKFLOWS [SHARDS]]]]
+    python3 e2e/python/aging.py BINARY [PAIRS [closed|closed64|backlog|open [WORKFLOWS]]]
 
 closed   a million workflows are done and kept; later the clock is put forward (`faketime`), and retention removes them
+closed64 the same with 64 shards
 backlog  a million tasks wait in one queue, and are taken
 open     ten million workflows wait, and the node is killed; needs 15 GB of disk
 
-How the first went is drawn to `soak.svg` in the current directory. What reaches the device is counted for all who write to it.
+How the first two went is drawn to `soak.svg` and `soak64.svg` in the current directory. What reaches the device is counted for all who write to it.
 """
 
 import json
@@ -60,8 +61,7 @@ class Full(DevServer):
     def __init__(self, binary: str, data: str, pairs: int, *options: str) -> None:
         self.http = free_port()
         self.pairs = pairs
-        # New nodes to compare it with have them too.
-        self.chosen = options
+        self.options_of_new = options
         self.environment: list[str] = []
         super().__init__(binary, data=data, options=("--headless", "--http-port", str(self.http), *options))
 
@@ -72,7 +72,7 @@ class Full(DevServer):
         return bench(self.binary, self, load)
 
     def beside_new(self, title: str, load: list[str], *of_new: list[str]) -> None:
-        compare(self.pairs, title, partial(self.bench, load), "new", partial(on_new_node, self.binary, *(of_new or [load]), options=self.chosen))
+        compare(self.pairs, title, partial(self.bench, load), "new", partial(on_new_node, self.binary, *(of_new or [load]), options=self.options_of_new))
 
     def work_beside_new(self, title: str) -> None:
         """Long turns show latencies; only short ones tell a tenth of the CPU from the noise of a shared machine."""
@@ -82,7 +82,7 @@ class Full(DevServer):
     def in_short_turns_with_new(self, title: str, load: list[str], *filling_of_new: list[str]) -> None:
         runs = []
         for _ in range(self.pairs):
-            with new_node(self.binary, *self.chosen) as new:
+            with new_node(self.binary, *self.options_of_new) as new:
                 for filling in filling_of_new:
                     bench(self.binary, new, filling)
                 runs.append(in_short_turns(self.binary, (self, new), load))
@@ -148,12 +148,12 @@ class Full(DevServer):
             time.sleep(2)
 
 
-def closed(node: Full, count: int) -> None:
+def closed(chart: str, node: Full, count: int) -> None:
     later = clock_put_forward(100 * DAY_SECONDS)
-    small = [on_new_node(node.binary, exactly(5_000, "activities"), options=node.chosen)["server_resident_bytes"] / 1e6 for _ in range(node.pairs)]
+    small = [on_new_node(node.binary, exactly(5_000, "activities"), options=node.options_of_new)["server_resident_bytes"] / 1e6 for _ in range(node.pairs)]
     print(f"5,000 closed: {median(small):.0f} MB resident ({min(small):.0f} to {max(small):.0f})", flush=True)
     title = f"{count:,} closed"
-    node.fill(title, count, [*exactly(count, "soak"), *NAME, "--server-data", node.data, "--chart", "soak.svg"])
+    node.fill(title, count, [*exactly(count, "soak"), *NAME, "--server-data", node.data, "--chart", chart])
     node.work_beside_new(title)
     node.beside_new(f"{title}, histories", histories(count), [*exactly(FEW // 4, "activities"), *NAME], histories(FEW // 4))
     begun = time.monotonic()
@@ -191,17 +191,21 @@ def open_ones(node: Full, count: int) -> None:
     print(f"{title}: from a kill to workflows done", *(f"{node.restart():.1f}" for _ in range(node.pairs)), "s", flush=True)
 
 
-PARTS = {"closed": (closed, 1_000_000), "backlog": (backlog, 1_000_000), "open": (open_ones, 10_000_000)}
+PARTS = {
+    "closed": (partial(closed, "soak.svg"), 1_000_000),
+    "closed64": (partial(closed, "soak64.svg"), 1_000_000, "--shards", "64"),
+    "backlog": (backlog, 1_000_000),
+    "open": (open_ones, 10_000_000),
+}
 
 
 def main() -> None:
-    if len(sys.argv) < 2 or not set(sys.argv[3:4]) <= set(PARTS):
+    if not 2 <= len(sys.argv) <= 5 or not set(sys.argv[3:4]) <= set(PARTS):
         sys.exit(__doc__)
     pairs = int(sys.argv[2]) if len(sys.argv) > 2 else 5
-    shards = ("--shards", sys.argv[5]) if len(sys.argv) > 5 else ()
     for name in sys.argv[3:4] or PARTS:
-        part, count = PARTS[name]
-        with tempfile.TemporaryDirectory(prefix="perpetuo-aging-") as data, Full(sys.argv[1], data, pairs, *shards) as node:
+        part, count, *options = PARTS[name]
+        with tempfile.TemporaryDirectory(prefix="perpetuo-aging-") as data, Full(sys.argv[1], data, pairs, *options) as node:
             part(node, int(sys.argv[4]) if len(sys.argv) > 4 else count)
 
 

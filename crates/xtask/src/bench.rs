@@ -30,6 +30,10 @@ pub(crate) enum Part {
     Shapes,
     /// A million closed workflows, kept and then removed.
     Closed,
+    /// The same with 64 shards.
+    Closed64,
+    /// The memory of a node that has stored long ids or many bytes.
+    Memory,
     /// A node that is older than its retention, and removes as many workflows as come.
     Steady,
     /// A node that has filled its disk, until retention removes a part. Needs root.
@@ -69,7 +73,8 @@ pub(crate) enum Part {
 }
 
 /// Those of `docs/benchmarks.md`.
-const GOALS: &[Part] = &[Part::Peers, Part::Limits, Part::Closed, Part::Steady, Part::Backlog, Part::Open, Part::Hot];
+const GOALS: &[Part] =
+    &[Part::Peers, Part::Limits, Part::Closed, Part::Closed64, Part::Steady, Part::Backlog, Part::Open, Part::Hot];
 
 pub(crate) fn chosen(named: &[Part], is_all: bool) -> &[Part] {
     match named {
@@ -94,61 +99,65 @@ pub(crate) fn bench(parts: &[Part], pairs: u32, binary: Option<PathBuf>) -> Resu
     for part in parts {
         shell::say(&format!("\n== {part:?}, after {begun}"));
         writeln!(page, "\n## {part:?}")?;
-        let (script, argument): (_, Option<OsString>) = match part {
-            Part::Peers => {
-                shell::need("npm", "--version", &["npm"])?;
-                ("peers.py", None)
-            }
-            Part::Origin => ("goals.py", Some(version::of_commit(ORIGIN, false)?.into())),
-            Part::Limits => {
-                // With the server's package, so that the libraries are those that were built for it.
-                shell::cargo(&["build", "--profile=shipped", "--package=server", "--package=floor", "--bin=floor"])?;
-                ("goals.py", Some(shell::target().join("shipped/floor").into()))
-            }
-            Part::Hot => ("hot_spots.py", None),
-            Part::Shards => ("shards.py", None),
-            Part::Shapes => ("shapes.py", Some(e2e::go_build("./shapes")?.into())),
-            Part::Closed => {
-                shell::say(&format!("its chart will be in {}", charts.display()));
-                ("aging.py", Some("closed".into()))
-            }
-            Part::Steady => ("steady.py", None),
-            Part::Full => ("full.py", None),
-            Part::Cold => ("cold.py", None),
-            Part::Floods => {
-                shell::need("curl", "--version", &["curl"])?;
-                ("floods.py", None)
-            }
-            Part::Outage => ("outage.py", None),
-            Part::Backlog => ("aging.py", Some("backlog".into())),
-            Part::Queues => ("queues.py", None),
-            Part::Crowds => ("crowds.py", None),
-            Part::Callers => ("callers.py", None),
-            Part::Pages => ("pages.py", None),
-            Part::Chains => ("chains.py", None),
-            Part::Searches => ("searches.py", None),
-            Part::Payloads => ("payloads.py", None),
-            Part::Neighbours => ("neighbours.py", None),
-            Part::Ballast => ("ballast.py", None),
-            Part::Disks => {
-                shell::need("cc", "--version", &["gcc", "libc6-dev"])?;
-                ("disks.py", None)
-            }
-            Part::Networks => {
-                shell::need("cc", "--version", &["gcc", "libc6-dev"])?;
-                shell::need("ip", "-Version", &["iproute2"])?;
-                ("networks.py", None)
-            }
-            Part::Open => ("aging.py", Some("open".into())),
-        };
-        if matches!(part, Part::Closed | Part::Full | Part::Cold | Part::Floods) {
-            shell::need("faketime", "--version", &["faketime"])?;
-        }
+        let (script, argument) = prepare(*part)?;
         let needs_sdk = matches!(part, Part::Callers | Part::Chains | Part::Searches);
         let mut python = Command::new(if needs_sdk { e2e::python_environment()? } else { "python3".into() });
         python.arg(shell::root().join("e2e/python").join(script)).arg(&binary).arg(pairs.to_string()).args(argument);
         shell::run(python.current_dir(&charts).env("BENCH_TABLES", &tables))?;
     }
-    shell::say(&format!("\nthe tables are in {}", tables.display()));
+    shell::say(&format!("\nthe tables are in {}, and any charts beside them", tables.display()));
     Ok(())
+}
+
+/// Installs and builds what the part needs. Returns its script, and what that takes behind the program and the pairs.
+fn prepare(part: Part) -> Result<(&'static str, Option<OsString>)> {
+    if matches!(part, Part::Closed | Part::Closed64 | Part::Full | Part::Cold | Part::Floods) {
+        shell::need("faketime", "--version", &["faketime"])?;
+    }
+    Ok(match part {
+        Part::Peers => {
+            shell::need("npm", "--version", &["npm"])?;
+            ("peers.py", None)
+        }
+        Part::Origin => ("goals.py", Some(version::of_commit(ORIGIN, false)?.into())),
+        Part::Limits => {
+            // With the server's package, so that the libraries are those that were built for it.
+            shell::cargo(&["build", "--profile=shipped", "--package=server", "--package=floor", "--bin=floor"])?;
+            ("goals.py", Some(shell::target().join("shipped/floor").into()))
+        }
+        Part::Hot => ("hot_spots.py", None),
+        Part::Shards => ("shards.py", None),
+        Part::Shapes => ("shapes.py", Some(e2e::go_build("./shapes")?.into())),
+        Part::Closed => ("aging.py", Some("closed".into())),
+        Part::Closed64 => ("aging.py", Some("closed64".into())),
+        Part::Memory => ("memory.py", None),
+        Part::Steady => ("steady.py", None),
+        Part::Full => ("full.py", None),
+        Part::Cold => ("cold.py", None),
+        Part::Floods => {
+            shell::need("curl", "--version", &["curl"])?;
+            ("floods.py", None)
+        }
+        Part::Outage => ("outage.py", None),
+        Part::Backlog => ("aging.py", Some("backlog".into())),
+        Part::Queues => ("queues.py", None),
+        Part::Crowds => ("crowds.py", None),
+        Part::Callers => ("callers.py", None),
+        Part::Pages => ("pages.py", None),
+        Part::Chains => ("chains.py", None),
+        Part::Searches => ("searches.py", None),
+        Part::Payloads => ("payloads.py", None),
+        Part::Neighbours => ("neighbours.py", None),
+        Part::Ballast => ("ballast.py", None),
+        Part::Disks => {
+            shell::need("cc", "--version", &["gcc", "libc6-dev"])?;
+            ("disks.py", None)
+        }
+        Part::Networks => {
+            shell::need("cc", "--version", &["gcc", "libc6-dev"])?;
+            shell::need("ip", "-Version", &["iproute2"])?;
+            ("networks.py", None)
+        }
+        Part::Open => ("aging.py", Some("open".into())),
+    })
 }
