@@ -108,6 +108,29 @@ fn who_is_sixteen_calls_ahead_waits_for_neither_read() {
 }
 
 #[test]
+fn the_device_has_eight_calls_to_bring_a_leaf() {
+    let (disk, _) = filled(LITTLE);
+    let kv = open(&disk, LITTLE);
+    let before = disk.reads();
+    for (call, row) in (1..=10_u64).zip((ROWS / 2..).step_by(ROWS_OF_LEAF)) {
+        kv.read_ahead(Ahead::Row(&key(row)));
+        assert_eq!(disk.reads() - before, call.saturating_sub(8));
+    }
+}
+
+#[test]
+fn a_scan_leaps_over_each_deleted_range() {
+    let ((disk, kv), mut batch) = (filled(LsmConfig::default().fence_cache_bytes), Batch::default());
+    (0..ROWS).step_by(400).for_each(|kept| batch.delete_range(key(kept + 1), key(kept + 400)));
+    kv.write(batch).unwrap();
+    for scan in [everything(), everything().reversed()] {
+        let before = disk.reads();
+        assert_eq!(kv.scan(&scan).unwrap().len(), 4);
+        assert!(disk.reads() - before <= 12, "{} of {} blocks", disk.reads() - before, ROWS / 2);
+    }
+}
+
+#[test]
 fn fences_that_decay_while_their_file_is_open_are_not_believed() {
     let (disk, kv) = filled(LITTLE);
     let [name] = &files(&disk)[..] else { panic!("one file is left: {:?}", files(&disk)) };
