@@ -104,10 +104,16 @@ impl SteadyClock {
 
 impl Clock for SteadyClock {
     fn now(&self) -> Timestamp {
-        let machine = self.machine.now();
-        let elapsed = self.elapsed_nanos();
-        let held = Timestamp::from_nanos(self.origin_nanos.load(Relaxed).saturating_add(elapsed));
-        if Duration::from_nanos(held.as_nanos().abs_diff(machine.as_nanos())) <= self.allowed {
+        let read = || {
+            let (machine, elapsed) = (self.machine.now(), self.elapsed_nanos());
+            (machine, elapsed, Timestamp::from_nanos(self.origin_nanos.load(Relaxed).saturating_add(elapsed)))
+        };
+        let agree = |(machine, _, held): &(Timestamp, u64, Timestamp)| {
+            Duration::from_nanos(held.as_nanos().abs_diff(machine.as_nanos())) <= self.allowed
+        };
+        // A process that was paused between the two clocks finds them apart, once.
+        let reading @ (machine, elapsed, held) = Some(read()).filter(agree).unwrap_or_else(read);
+        if agree(&reading) {
             return self.follow(machine, elapsed);
         }
         let ahead = machine.as_nanos().saturating_sub(held.as_nanos());
@@ -170,6 +176,21 @@ mod tests {
         }
         machine.nanos.fetch_add(3_600_000_000_000, Relaxed);
         assert!(steady.now() < machine.now(), "it did not sleep this time");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_pause_between_the_two_clocks_is_no_jump() {
+        /// Gives an old time once, as if the caller had been stopped behind it.
+        struct Late(Arc<Machine>, AtomicU64);
+        impl Clock for Late {
+            fn now(&self) -> Timestamp {
+                self.0.now() - Duration::from_secs(self.1.swap(0, Relaxed))
+            }
+        }
+        let late = Arc::new(Late(clocks(Company::Peers).0, AtomicU64::new(0)));
+        let steady = SteadyClock::with_uptime(late.clone(), ALLOWED, Company::Peers, || None);
+        late.1.store(3, Relaxed);
+        assert_eq!((steady.now(), steady.apart_since.load(Relaxed)), (late.now(), NEVER));
     }
 
     #[tokio::test(start_paused = true)]
