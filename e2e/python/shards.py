@@ -10,16 +10,21 @@ import time
 from functools import partial
 
 from copies import new_copy
-from loads import SETTLING_SECONDS, WINDOW, bench, in_short_turns, new_node
+from loads import SETTLING_SECONDS, WINDOW, bench, in_short_turns, new_node, on_new_nodes
 from servers import Cluster
-from turns import FIGURES, OF_SHORT_TURNS, chosen, take_turns, tell
+from turns import FIGURES, OF_SHORT_TURNS, chosen, compare, take_turns, tell
 
 MANY = ("--shards", "64")
 # Nodes, and workflows in flight.
 ROWS = {"400 in flight": (1, 400), "50 in flight": (1, 50), "3 nodes, 400 in flight": (3, 400), "3 nodes, 10 in flight": (3, 10)}
 # One cluster gets these one after the other.
 LIGHT = {"3 nodes, 20 a second": ["--rate", "20"], "3 nodes, 100 a second": ["--rate", "100"], "3 nodes, one at a time": ["-c", "1"]}
-TOLD = OF_SHORT_TURNS | {"MB": lambda report: report["server_resident_bytes"] / 1e6}
+# One node is busy with this, and not overloaded.
+MODERATE = "500 a second"
+TOLD = OF_SHORT_TURNS | {
+    "MB": lambda report: report["server_resident_bytes"] / 1e6,
+    "KB written each": lambda report: report["server_written_bytes_each"] / 1e3,
+}
 
 
 def run(binary: str, before: str | None, nodes: int, in_flight: int) -> tuple[dict, ...]:
@@ -42,9 +47,12 @@ def main() -> None:
         sys.exit(__doc__)
     binary, pairs, *rest = sys.argv[1:]
     before = rest[0] if rest else None
-    name, wanted = "before" if before else "few shards", chosen([*ROWS, *LIGHT], rest[1:])
+    name, wanted = "before" if before else "few shards", chosen([*ROWS, MODERATE, *LIGHT], rest[1:])
     for row in (row for row in wanted if row in ROWS):
         tell([run(binary, before, *ROWS[row]) for _ in range(int(pairs))], row, name, TOLD)
+    if MODERATE in wanted:
+        moderate = partial(on_new_nodes, binary, 1, ["-c", "400", "--rate", "500", "--verify-max", "100", *WINDOW])
+        compare(int(pairs), MODERATE, partial(moderate, binary, MANY), name, partial(moderate, before or binary, MANY if before else ()))
     if rows := [row for row in wanted if row in LIGHT]:
         light = partial(run_light, binary, rows)
         runs = take_turns(int(pairs), partial(light, binary, MANY), partial(light, before or binary, MANY if before else ()))

@@ -83,6 +83,10 @@ moments! {
     TaskDiverted,
     /// A shard found out that matching might have forgotten it.
     LeaseChanged,
+    /// Committed entries waited for more, to be applied with them.
+    ApplyPutOff,
+    /// The log left a gap between two syncs.
+    SyncPutOff,
 }
 
 impl Reached {

@@ -18,6 +18,7 @@ use tokio::time::Instant;
 use crate::allowance::Allowance;
 use crate::count::Counted;
 use crate::gather::Gatherer;
+use crate::log::Log;
 use crate::machine::Store;
 use crate::pipeline::Pipeline;
 use crate::sleep::Sleeper;
@@ -89,6 +90,7 @@ pub struct Group {
 /// The parts of a replica.
 pub(crate) struct Shared {
     pub(crate) raft: Raft,
+    pub(crate) log: Log,
     pub(crate) store: Arc<Store>,
     pub(crate) pipeline: Arc<Pipeline>,
     pub(crate) sleeper: Arc<Sleeper>,
@@ -158,6 +160,12 @@ impl Group {
         self.shared.pipeline.submit(&self.shared.raft, fence.seq, command, claim)
     }
 
+    /// Before a proposal: for how long the last ones have queued, beyond what disks and ways take. The log of a node that is
+    /// overloaded syncs less often.
+    pub fn note_delay(&self, delay: Duration) {
+        self.shared.log.note_delay(delay);
+    }
+
     /// The sequence number with which to go on in `term`, for a proposer that starts anew
     /// in a term where an earlier one made proposals: waits until these are answered and
     /// applied, so that the local state is what the next proposal will be applied to.
@@ -222,8 +230,10 @@ impl Group {
         if *self.shared.role.borrow() == Role::Stopped { Err(ProposeError::Stopped) } else { Ok(()) }
     }
 
-    /// Resolves when the entry at `index` is applied to the local KV, or the group stopped.
+    /// Resolves when the entry at `index` is applied to the local KV, or the group stopped. A shard for which nobody
+    /// waits in this way may apply what is committed up to 200 ms later.
     pub async fn applied(&self, index: u64) {
+        self.shared.log.naps.want(index);
         let mut applied = self.shared.store.applied.subscribe();
         let mut role = self.shared.role.clone();
         tokio::select! {

@@ -8,13 +8,14 @@ use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
 use base::{Entropy, NodeId, Planted, Reached, Term};
+use futures_util::future::join_all;
 use openraft::SnapshotPolicy;
 use openraft::metrics::RaftMetrics;
 use openraft::rt::WatchReceiver;
 use openraft::type_config::alias::WatchReceiverOf;
 use storage::{Batch, GroupId, Kv, SpaceLevel, Wal, blocking, checkpoint_pair};
 use tokio::sync::watch;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -27,6 +28,7 @@ use crate::group::{Shared, Timing};
 use crate::handler::{Directory, Handler, Receiver};
 use crate::log::Log;
 use crate::machine::{Machine, Store};
+use crate::nap::NAP;
 use crate::network::Network;
 use crate::pipeline::Pipeline;
 use crate::purge::purge_logs;
@@ -172,7 +174,6 @@ pub(crate) struct Inner {
 pub(crate) struct Replica {
     pub(crate) group: Group,
     pub(crate) receiver: Arc<Receiver>,
-    pub(crate) log: Log,
     /// It is stopped on purpose.
     pub(crate) dismissed: Arc<AtomicBool>,
     /// Its state machine has ended, which is later than Raft.
@@ -308,6 +309,9 @@ impl Host {
     /// Checkpoints the KV, purges logs and stops every group.
     pub async fn shutdown(&self) {
         self.inner.stopping.store(true, Ordering::Relaxed);
+        // What is not applied by then, for want of room in the store, is left to the next start.
+        let replicas = self.inner.all_replicas();
+        timeout(NAP, join_all(replicas.iter().map(|replica| replica.group.caught_up()))).await.ok();
         self.checkpoint().await;
         self.inner.stop_groups().await;
         self.inner.stop.cancel();
@@ -421,6 +425,7 @@ impl Inner {
         let (single_voter, office) = (is_single.into(), Office::new());
         let shared = Shared {
             raft,
+            log,
             store,
             pipeline,
             sleeper,
@@ -432,7 +437,7 @@ impl Inner {
             hold_until,
             single_voter,
         };
-        Ok(Replica { group: Group { shared: Arc::new(shared) }, receiver: Arc::new(receiver), log, dismissed, ended })
+        Ok(Replica { group: Group { shared: Arc::new(shared) }, receiver: Arc::new(receiver), dismissed, ended })
     }
 
     fn network(&self, store: &Arc<Store>, replica: ReplicaId) -> Network {
@@ -550,7 +555,7 @@ impl Inner {
             let store = &replica.group.shared.store;
             store.durable.send_replace(Some(meta));
             store.purges.count_checkpoint();
-            replica.log.note_committed();
+            replica.log().note_committed();
         }
     }
 
@@ -570,11 +575,7 @@ impl Inner {
 
     async fn stop_groups(&self) {
         for replica in self.all_replicas() {
-            let mut role = replica.group.role();
-            if let Err(error) = replica.group.shared.raft.shutdown().await {
-                tracing::error!(%error, "a Raft core did not end well");
-            }
-            role.wait_for(|role| *role == Role::Stopped).await.ok();
+            replica.stop_raft().await;
         }
     }
 }

@@ -22,6 +22,7 @@ mod local;
 mod log;
 mod machine;
 mod members;
+mod nap;
 mod network;
 mod news;
 mod pipeline;

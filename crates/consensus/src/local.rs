@@ -133,18 +133,28 @@ impl Inner {
 }
 
 impl Replica {
+    pub(crate) fn log(&self) -> &log::Log {
+        &self.group.shared.log
+    }
+
     /// Resolves when the replica answers nothing and writes nothing any more.
     async fn end(self) {
         self.dismissed.store(true, Ordering::SeqCst);
+        self.stop_raft().await;
+        self.ended.cancelled().await;
+        *Arc::clone(&self.receiver.incoming).lock_owned().await = Incoming::closed();
+        self.log().close();
+    }
+
+    /// Its state machine may still apply what it was handed.
+    pub(crate) async fn stop_raft(&self) {
+        self.log().naps.end();
         let mut role = self.group.role();
         if let Err(error) = self.group.shared.raft.shutdown().await {
             tracing::error!(%error, "a Raft core did not end well");
         }
         // An error says that nobody tells the role any more, which is an end as well.
         role.wait_for(|role| *role == Role::Stopped).await.ok();
-        self.ended.cancelled().await;
-        *Arc::clone(&self.receiver.incoming).lock_owned().await = Incoming::closed();
-        self.log.close();
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Entries and votes of a group go through the one queue of the WAL, so they become
 //! durable in the order in which Raft wrote them. The committed index is a hint for a
-//! faster restart: it rides in front of the next append instead of paying for an fsync.
+//! faster restart: it rides in front of an append now and then instead of paying for an fsync.
 
 mod ahead;
 
@@ -11,6 +11,7 @@ use std::io;
 use std::ops::{Bound, Range, RangeBounds};
 use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use base::{Planted, Reached};
 use bytes::Bytes;
@@ -24,7 +25,11 @@ use tokio::sync::oneshot;
 pub(crate) use self::ahead::Filler;
 use crate::codec::{self, DecodeError, proto};
 use crate::copy::Copies;
-use crate::types::{Entry, LogId, Membership, Payload, TypeConfig, Vote, log_id};
+use crate::nap::Naps;
+use crate::types::{Entry, LogId, METADATA, Membership, Payload, TypeConfig, Vote, log_id};
+
+/// The log of a shard is told what is committed with one of so many entries. A start applies the others once it has a leader.
+const ENTRIES_PER_HINT: u64 = 16;
 
 tokio::task_local! {
     static ONE_AT_A_TIME: ();
@@ -43,13 +48,21 @@ pub(crate) struct Log {
     committed: Arc<Mutex<Option<LogId>>>,
     /// Of entries that are read to be applied, and are not yet.
     ahead_bytes: Arc<AtomicUsize>,
+    pub(crate) naps: Arc<Naps>,
     copies: Arc<Copies>,
     append_bytes_max: usize,
 }
 
 impl Log {
     pub(crate) fn new(wal: GroupLog, copies: Arc<Copies>, append_bytes_max: usize) -> Self {
-        Self { wal, committed: Arc::default(), ahead_bytes: Arc::default(), copies, append_bytes_max }
+        Self {
+            wal,
+            committed: Arc::default(),
+            ahead_bytes: Arc::default(),
+            naps: Arc::default(),
+            copies,
+            append_bytes_max,
+        }
     }
 
     /// Whether nothing was ever written here: no vote, no entry, nothing purged.
@@ -91,6 +104,11 @@ impl Log {
         if let Some(id) = committed {
             self.wal.save_meta(MetaKey::Committed, encode_log_id(id), Box::new(|_| ()));
         }
+    }
+
+    /// See [`GroupLog::note_delay`].
+    pub(crate) fn note_delay(&self, delay: Duration) {
+        self.wal.note_delay(delay);
     }
 
     /// Nothing is handed to the WAL any more. Raft has ended.
@@ -227,6 +245,7 @@ impl RaftLogStorage<TypeConfig> for Log {
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
         *self.committed.lock().expect("no panic while held") = committed;
+        self.naps.note_committed(committed.map_or(0, |id| id.index));
         Ok(())
     }
 
@@ -243,9 +262,15 @@ impl RaftLogStorage<TypeConfig> for Log {
         I: IntoIterator<Item = Entry> + Send,
         I::IntoIter: Send,
     {
-        let entries = entries.into_iter().map(codec::encode_entry).collect();
+        let entries = entries.into_iter().inspect(|entry| self.naps.note_appended(entry));
+        let entries: Vec<_> = entries.map(codec::encode_entry).collect();
+        // A node serves from its copy of group 0 before it knows a leader.
+        let has_hint =
+            self.wal.id() == METADATA || entries.iter().any(|entry| entry.index.is_multiple_of(ENTRIES_PER_HINT));
         self.wal.together(|| {
-            self.note_committed();
+            if has_hint {
+                self.note_committed();
+            }
             self.wal.append(entries, Box::new(move |outcome| callback.io_completed(outcome.map_err(wal_error))));
         });
         Ok(())

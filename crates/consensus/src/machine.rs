@@ -30,7 +30,7 @@ use crate::log::{Filler, Log};
 use crate::purge::Purges;
 use crate::room::RoomWaits;
 use crate::snapshot::{SnapshotBuilder, SnapshotData};
-use crate::types::{Command, Entry, LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
+use crate::types::{Command, Entry, LogId, METADATA, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
 
 /// The shard epoch of a group that was never split, merged or restored.
 pub(crate) const FIRST_EPOCH: u64 = 1;
@@ -268,7 +268,12 @@ impl RaftStateMachine<TypeConfig> for Machine {
                 self.flush(&mut pending).await?;
             }
         }
-        self.flush(&mut pending).await
+        self.flush(&mut pending).await?;
+        // Each node reads its copy of group 0 without asking.
+        if let Some(applied) = self.record.log_id.filter(|_| self.store.group != METADATA) {
+            self.log.naps.note_applied(applied.index);
+        }
+        Ok(())
     }
 
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<SnapshotBuilder> {

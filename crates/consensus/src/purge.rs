@@ -129,7 +129,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 /// Purges the logs of all `replicas` of a node, but for `budget` bytes that followers lack.
 pub(crate) async fn purge_logs(replicas: &[Replica], budget: u64) {
     let purgeable: Vec<_> = replicas.iter().map(Replica::purgeable).collect();
-    let bytes = replicas.iter().zip(&purgeable).map(|(replica, of)| replica.log.bytes(of.lacking.clone()));
+    let bytes = replicas.iter().zip(&purgeable).map(|(replica, of)| replica.log().bytes(of.lacking.clone()));
     let bytes: Vec<_> = bytes.collect();
     let bytes_max = kept_bytes_max(&bytes, budget);
     let purges = replicas.iter().zip(purgeable).zip(bytes).filter_map(|((replica, of), bytes)| {

@@ -5,7 +5,7 @@
 //! a few microseconds return at once: tokio would round them up to its next millisecond,
 //! which is longer than the fsync whose completion openraft wants to batch with them.
 //!
-//! Time is that of the group's [`Clock`], which travels in the same way. The [`watch`] channel is our own.
+//! Time is that of the group's [`Clock`], which travels in the same way. The [`watch`] channel is our own, and a task may [`nap`].
 
 mod watch;
 
@@ -20,6 +20,7 @@ use rand::SeedableRng;
 use rand::rngs::StdRng;
 
 use crate::clock::{Clock, Instant};
+use crate::nap;
 
 /// For so long openraft gathers completions of the disk.
 const GATHERING: Duration = Duration::from_micros(1);
@@ -84,7 +85,7 @@ impl AsyncRuntime for Runtime {
         T::Output: OptionalSend + 'static,
     {
         let seed = mix(draw(), 0x9e37_79b9_7f4a_7c15);
-        let future = SEED.scope(Cell::new(seed), future);
+        let future = SEED.scope(Cell::new(seed), nap::allow(future));
         match Clock::current() {
             Some(clock) => TokioRuntime::spawn(clock.scope(future)),
             None => TokioRuntime::spawn(future),

@@ -10,6 +10,7 @@ pub(crate) mod harness;
 mod lease;
 mod majority;
 mod moves;
+mod naps;
 mod pulse;
 mod purge;
 mod recover;

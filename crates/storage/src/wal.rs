@@ -17,6 +17,7 @@
 mod cleaning;
 #[cfg(test)]
 mod formats;
+mod gap;
 mod group;
 mod help;
 mod manifest;
@@ -31,13 +32,15 @@ mod writer;
 use std::collections::BTreeMap;
 use std::future::{Future, pending};
 use std::ops::{ControlFlow, Range};
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
+use std::time::Duration;
 use std::{fmt, io};
 
 use bytes::Bytes;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use crate::disk::Disk;
 use crate::pair::{FoundLog, StoreId};
@@ -164,6 +167,8 @@ struct Shared {
     spares: Spares,
     /// Whether new segments have packed records.
     packs: AtomicBool,
+    /// See [`GroupLog::note_delay`]. In nanoseconds; zero once a write has used it.
+    delay: AtomicU64,
     counters: Counters,
     failure: watch::Sender<Option<WalError>>,
 }
@@ -206,6 +211,7 @@ impl Wal {
             moves_in_flight: AtomicUsize::new(0),
             spares: Spares::default(),
             packs: AtomicBool::new(false),
+            delay: AtomicU64::new(0),
             counters: Counters::default(),
             failure: watch::Sender::new(None),
         });
@@ -276,6 +282,10 @@ impl Wal {
                     result = result.and_then(|()| writer.sync());
                     writer.finish(result, batch)
                 }
+                Ok(Next::Gap(until)) => {
+                    tokio::time::sleep_until(until).await;
+                    ControlFlow::Continue(())
+                }
                 Ok(Next::Idle) => {
                     self.shared.queue.wait_as_task().await;
                     ControlFlow::Continue(())
@@ -305,6 +315,10 @@ impl Wal {
                     Ok(Next::Batch(batch)) => {
                         let result = writer.write().and_then(|()| writer.sync());
                         writer.finish(result, batch)
+                    }
+                    Ok(Next::Gap(until)) => {
+                        thread::sleep(until.saturating_duration_since(Instant::now()));
+                        ControlFlow::Continue(())
                     }
                     Ok(Next::Idle) => match shared.queue.take_help() {
                         Some(look) => {
@@ -410,6 +424,12 @@ impl GroupLog {
     /// take the caller's core and sync that alone.
     pub fn together(&self, submit: impl FnOnce()) {
         self.shared.queue.together(submit);
+    }
+
+    /// For how long the commits of this group queue at the moment, beyond what disks and ways take. If many appends
+    /// share the next sync, those that follow it are put off by a part of that, so that more share them.
+    pub fn note_delay(&self, delay: Duration) {
+        self.shared.delay.fetch_max(u64::try_from(delay.as_nanos()).unwrap_or(u64::MAX), Ordering::Relaxed);
     }
 
     /// Drops entries with `index >= from`.

@@ -7,6 +7,7 @@ use api::internal::frame::Body;
 use api::internal::{VisibilityRequest, VisibilityResponse};
 use base::{CellRange, NodeId, ShardId};
 use consensus::Role;
+use futures_util::future::join_all;
 use tokio::time::Instant;
 
 use super::{Outcome, Repeat, Router, outcome, unavailable};
@@ -109,11 +110,9 @@ impl Router {
     /// Resolves when everything that this node, as a leader, has answered for in these cells
     /// is applied here: an answer is given at commit.
     pub async fn applied(&self, cells: &[CellRange]) {
-        for shard in self.shards_in(cells) {
-            if let Some(replica) = self.inner.replicas.get(shard) {
-                replica.group.caught_up().await;
-            }
-        }
+        let replicas: Vec<_> = self.shards_in(cells).filter_map(|shard| self.inner.replicas.get(shard)).collect();
+        // All at once: each that is busy applies only now.
+        join_all(replicas.iter().map(|replica| replica.group.caught_up())).await;
     }
 }
 

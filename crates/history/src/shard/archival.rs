@@ -140,7 +140,7 @@ impl Leader {
                 self.archival.park(seq, run);
                 continue;
             }
-            if seq > self.applied_seq {
+            if !self.store_has(seq) {
                 self.archival.queue.push_front((seq, run));
                 return Ok(false);
             }
@@ -151,6 +151,10 @@ impl Leader {
                 // Its row stays for the next leader.
                 Err(Fault::Caller(error)) => tracing::warn!(?run, %error, "a run cannot be archived"),
             }
+        }
+        if let Some(left) = self.archival.left.filter(|_| self.archival.queue.is_empty()) {
+            // The scan for those is to begin then.
+            self.store_has(left);
         }
         let Archival { queue, uploads, .. } = &self.archival;
         Ok(uploads.len() < UPLOADS_MAX && (!queue.is_empty() || self.archival.wants_rows(self.applied_seq)))

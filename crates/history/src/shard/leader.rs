@@ -144,6 +144,8 @@ pub(super) struct Leader {
     pub(super) committed_seq: u64,
     pub(super) applied_seq: u64,
     pub(super) unapplied: Unapplied,
+    /// The first proposal that a chore has missed in the store.
+    missed_seq: Option<u64>,
     in_flight: VecDeque<InFlight>,
     pace: Pace,
     /// Nothing is evaluated until then, unless a timer is due.
@@ -199,6 +201,7 @@ impl Leader {
             committed_seq: next_seq - 1,
             applied_seq: next_seq - 1,
             unapplied: Unapplied::default(),
+            missed_seq: None,
             in_flight: VecDeque::new(),
             pace: Pace::new(Instant::now()),
             paused_until: None,
@@ -363,7 +366,8 @@ impl Leader {
             }
             let may_search = may_pull && breather.is_empty() && !flood.holds_tasks();
             let pull_max = self.context.config.batch_inputs_max;
-            let awaited = self.waits_for_store().or(self.search.awaited().filter(|_| may_search));
+            let missed = self.missed_seq.and_then(|seq| self.unapplied.index_of(seq));
+            let awaited = self.waits_for_store().or(self.search.awaited().filter(|_| may_search)).or(missed);
             let wake = self.next_wake(&flood);
             tokio::select! {
                 biased;
@@ -515,6 +519,15 @@ impl Leader {
         self.next_seq - u64::from(self.building.is_empty())
     }
 
+    /// Whether the store has this proposal. If not it is applied without a nap, and there is another turn then.
+    pub(super) fn store_has(&mut self, seq: u64) -> bool {
+        let is_missed = seq > self.applied_seq;
+        if is_missed {
+            self.missed_seq = Some(self.missed_seq.map_or(seq, |first| first.min(seq)));
+        }
+        !is_missed
+    }
+
     /// What is done after the proposal `seq` is committed; it is not yet.
     pub(super) fn after(&mut self, seq: u64) -> &mut AfterCommit {
         if seq == self.next_seq {
@@ -541,6 +554,7 @@ impl Leader {
         let bytes = self.building.bytes;
         let (writes, after) = self.building.take();
         let fence = Fence { term: self.term, seq: self.next_seq, shard_epoch: self.context.group.shard_epoch() };
+        self.context.group.note_delay(self.pace.delay());
         self.commits.push_back(Box::pin(self.context.group.propose(Proposal { fence, writes })));
         let proposed = Instant::now();
         let waiting = after.replies.len() + self.in_flight.iter().map(|other| other.after.replies.len()).sum::<usize>();
@@ -630,6 +644,7 @@ impl Leader {
             return;
         }
         self.applied_seq = self.unapplied.note_applied(self.context.group.applied_index()).unwrap_or(self.applied_seq);
+        self.missed_seq = self.missed_seq.filter(|seq| *seq > self.applied_seq);
         self.timers.applied(self.applied_seq);
     }
 

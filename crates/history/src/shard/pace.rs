@@ -64,7 +64,7 @@ impl Pace {
     }
 
     /// For how long commits queue. To find the log in the middle of a sync is no queue, and doubles the time.
-    fn delay(&self) -> Duration {
+    pub(super) fn delay(&self) -> Duration {
         let mut recent = self.recent;
         let (_, median, _) = recent.select_nth_unstable(RECENT / 2);
         median.saturating_sub(self.fastest[0].min(self.fastest[1]).saturating_mul(2))

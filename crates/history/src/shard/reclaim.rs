@@ -90,9 +90,8 @@ impl Leader {
             self.reclaim.current =
                 Some(Pass { id: id.to_owned(), after_seq, scan, left: Left::Nothing, has_removed: false });
         }
-        let Some(mut pass) = self.reclaim.current.take_if(|pass| pass.after_seq <= self.applied_seq) else {
-            return Ok(false);
-        };
+        let may_read = self.store_has(self.reclaim.current.as_ref().map_or(0, |pass| pass.after_seq));
+        let Some(mut pass) = self.reclaim.current.take_if(|_| may_read) else { return Ok(false) };
         let rows = pass.scan.slice(&*self.context.kv, |cell: Cell| visible::range(cell, &pass.id))?;
         let bytes_before = self.building.bytes;
         self.begin();

@@ -38,6 +38,12 @@ impl Unapplied {
         self.batches.front().map(|batch| batch.index)
     }
 
+    /// None if that is applied, or not committed yet.
+    pub(super) fn index_of(&self, seq: u64) -> Option<u64> {
+        let place = seq.checked_sub(self.batches.front()?.seq)?;
+        self.batches.get(usize::try_from(place).ok()?).map(|batch| batch.index)
+    }
+
     pub(super) fn last_index(&self) -> Option<u64> {
         self.batches.back().map(|batch| batch.index)
     }

@@ -13,7 +13,14 @@ use crate::table::{pending, state};
 impl Leader {
     /// Panics when the rows of a run that was written differ from its cached state.
     pub(super) fn verify(&mut self) -> Result<(), Fault> {
-        if !self.context.config.verify_rows || self.applied_seq + 1 != self.next_seq || !self.building.is_empty() {
+        if !self.context.config.verify_rows || !self.building.is_empty() {
+            return Ok(());
+        }
+        // Each commit is asked for, or a busy shard would hardly be checked; but only in every other term, or no shard
+        // that is checked would ever nap.
+        let last = self.next_seq - 1;
+        let is_applied = if self.term.0 % 2 == 1 { self.store_has(last) } else { self.applied_seq == last };
+        if !is_applied {
             return Ok(());
         }
         for run in std::mem::take(&mut self.written) {

@@ -15,10 +15,10 @@ use crate::client::{QUEUE, complete_workflow, schedule_activity};
 use crate::world::{Life, World};
 
 const WORKFLOWS: usize = 50;
-/// Of one workflow with one activity, the applied index of each batch included.
-const ROWS_MAX: usize = 33;
-const STATE_BYTES_MAX: usize = 3_450;
-const LOG_BYTES_MAX: u64 = 3_980;
+/// Of one workflow with one activity, the applied index of each write included.
+const ROWS_MAX: usize = 29;
+const STATE_BYTES_MAX: usize = 3_330;
+const LOG_BYTES_MAX: u64 = 3_760;
 
 async fn run_one(life: &Life, id: &str) {
     let client = &life.client;
@@ -39,15 +39,17 @@ fn a_workflow_with_one_activity() {
     world.live(async |life| {
         // Not the start of the node.
         run_one(life, "first").await;
-        let count = || {
+        let count = async || {
+            // Until the store has all. Time stands here while there is anything to do.
+            tokio::time::sleep(Duration::from_secs(1)).await;
             let load = |counter: &std::sync::atomic::AtomicUsize| counter.load(Ordering::Relaxed);
             (load(&counts.written_rows), load(&counts.written_bytes), life.wal.stats().bytes)
         };
-        let before = count();
+        let before = count().await;
         for number in 0..WORKFLOWS {
             run_one(life, &format!("workflow-{number:04}")).await;
         }
-        let after = count();
+        let after = count().await;
         let rows = (after.0 - before.0).div_ceil(WORKFLOWS);
         let (state, log) = ((after.1 - before.1) / WORKFLOWS, (after.2 - before.2) / WORKFLOWS as u64);
         assert!(rows <= ROWS_MAX, "{rows} rows");
@@ -149,6 +151,8 @@ fn runs_that_are_over_do_not_stay_in_memory() {
     world.retention = Duration::from_mins(10);
     world.live(async |life| {
         let run_ids = close_some(life).await;
+        // They can leave once the store has them, with the next turn of their shard.
+        tokio::time::sleep(Duration::from_secs(2)).await;
         let look_at_all = async |is_there: bool| {
             let before = world.counts.state_reads.load(Ordering::Relaxed);
             for (number, run_id) in run_ids.iter().enumerate() {

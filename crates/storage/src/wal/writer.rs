@@ -7,17 +7,17 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use base::Planted;
+use base::{Planted, Reached};
 use tokio::time::Instant;
 
-use super::cleaning;
+use super::gap::{Gaps, Synced};
 use super::group::{GroupCell, Submitter};
 use super::manifest::Manifest;
 use super::queue::{Submission, Taken};
 use super::record::{self, Command, Frame};
 use super::recovery::Log;
 use super::segment::{DATA_START, PLAIN_VERSION, Segment, SegmentHeader, VERSION, io_error};
-use super::{Completion, Position, Shared, WalConfig, WalError, lock};
+use super::{Completion, Position, Shared, WalConfig, WalError, cleaning, lock};
 use crate::disk::Disk;
 
 /// The first segment of a new log is small, so that a first start is quick.
@@ -51,6 +51,9 @@ pub(super) struct Writer {
     evictable: VecDeque<(Arc<GroupCell>, u64)>,
     /// Whether the oldest segment is being emptied.
     cleaning: bool,
+    gaps: Gaps,
+    /// The writer begins nothing until then. A helper may: it has nothing else to do.
+    gap_end: Option<Instant>,
 }
 
 /// One write: submissions with the place of their records.
@@ -63,6 +66,8 @@ pub(super) struct WriteBatch {
 
 pub(super) enum Next {
     Batch(WriteBatch),
+    /// To be asked again then, see [`Gaps`].
+    Gap(Instant),
     Idle,
     End,
 }
@@ -100,6 +105,8 @@ impl Writer {
             durable: 0,
             evictable: VecDeque::new(),
             cleaning: false,
+            gaps: Gaps::default(),
+            gap_end: None,
         };
         writer.begin_epoch(log.epoch > 0)?;
         writer.publish_position();
@@ -128,7 +135,12 @@ impl Writer {
 
     /// Encodes what waits, up to the limits of a batch and of the segment.
     pub(super) fn next(&mut self) -> Result<Next, WalError> {
+        let gap_end = self.gap_end.take();
         if self.backlog.is_empty() {
+            if let Some(until) = gap_end.filter(|until| Instant::now() < *until) {
+                Reached::SyncPutOff.note();
+                return Ok(Next::Gap(until));
+            }
             match self.shared.queue.take() {
                 Taken::Submissions(submissions) => self.backlog = submissions,
                 Taken::Nothing => return Ok(Next::Idle),
@@ -209,14 +221,18 @@ impl Writer {
         self.end += self.buffer.len() as u64;
         self.publish_position();
         self.shrink_buffer();
+        let mut appends = 0;
         for (submission, place) in submissions.iter().zip(places) {
             let at = place.map(|(offset, len)| (&self.head, offset, len));
             submission.group.lock().settle(&submission.command, at);
             self.durable = submission.sequence;
             if matches!(submission.command, Command::Append { .. }) {
                 self.evictable.push_back((submission.group.clone(), submission.sequence));
+                appends += 1;
             }
         }
+        let delay = Duration::from_nanos(self.shared.delay.swap(0, Ordering::Relaxed));
+        self.gap_end = self.gaps.after(Synced { began: started, appends, bytes: unpacked_bytes, delay });
         self.shared.queue.release(&submissions);
         for done in submissions.into_iter().filter_map(|submission| submission.done) {
             done(Ok(()));

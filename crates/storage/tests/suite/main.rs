@@ -19,6 +19,7 @@ mod random;
 mod sigkill;
 mod wal_basics;
 mod wal_corruption;
+mod wal_gaps;
 mod wal_help;
 mod wal_model;
 mod wal_power_cut;

@@ -49,9 +49,8 @@ impl Leader {
             let scan = CellScan::new(self.context.cells);
             self.errands.refill = Some(Refill { scan, after_seq: self.committed_seq, moved: Instant::now() });
         }
-        let Some(mut refill) = self.errands.refill.take_if(|refill| refill.after_seq <= self.applied_seq) else {
-            return Ok(false);
-        };
+        let may_read = self.store_has(self.errands.refill.as_ref().map_or(0, |refill| refill.after_seq));
+        let Some(mut refill) = self.errands.refill.take_if(|_| may_read) else { return Ok(false) };
         let (half, patience) = (self.context.config.errands_max / 2, self.context.config.errand_retry_max);
         // Less than it fills up to, or a slice would be read for each errand that is done.
         let has_room = self.errands.has_room(&mut refill, half * 3 / 4, patience);
