@@ -20,6 +20,7 @@ from servers import DevServer, free_port
 
 WORKFLOWS = 200
 # The instructions are those of the build that is tested, with our assertions and less optimized than a release.
+# Their bounds are for a machine so slow that each commit is applied by itself; naps save others some of them (RFD 44).
 BOUNDS = {
     "instructions": 1_950_000,
     "instructions of openraft's checks": 2_450_000,
