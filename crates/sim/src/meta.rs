@@ -40,9 +40,9 @@ const QUICK: &[Planted] = &[
 /// Seeds that have found what the first ones do not: they are tried before the others.
 const HINTS: &[(Planted, u64)] = &[
     (Planted::OneZone, 25),
-    (Planted::ForgetFence, 15),
+    (Planted::ForgetFence, 10),
     (Planted::VoteTooSoon, 34),
-    (Planted::ReadUncommitted, 134),
+    (Planted::ReadUncommitted, 33),
     (Planted::DoubleErrand, 30),
 ];
 /// Seeds whose trace is compared with itself.
