@@ -157,6 +157,14 @@ impl From<Batch> for Writes {
     }
 }
 
+impl From<&Writes> for Batch {
+    fn from(writes: &Writes) -> Self {
+        let whole = writes.clone().behind(&[]);
+        let mut rest = &whole[..];
+        Self { ops: std::iter::from_fn(|| take_op(&whole, &mut rest)).collect() }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -184,9 +192,7 @@ mod tests {
         batch.put("", "");
         batch.delete("key");
         batch.delete_range("a", "b");
-        let whole = Writes::from(batch.clone()).behind(b"");
-        let mut rest = &whole[..];
-        assert_eq!(std::iter::from_fn(|| take_op(&whole, &mut rest)).collect::<Vec<_>>(), batch.ops);
+        assert_eq!(Batch::from(&Writes::from(batch.clone())).ops, batch.ops);
     }
 
     #[test]

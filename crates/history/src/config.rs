@@ -90,7 +90,7 @@ pub struct Config {
     pub archive_retry_max: Duration,
     /// Hand an activity to a waiting poller in the batch that schedules it.
     pub fused_dispatch: bool,
-    /// Compare rows with the cache after every commit; for tests and simulation.
+    /// Compare rows with the cache after every proposal; for tests and simulation.
     pub verify_rows: bool,
     /// Limits that decisions depend on.
     pub limits: Limits,

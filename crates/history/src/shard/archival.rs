@@ -154,7 +154,7 @@ impl Leader {
         }
         if let Some(left) = self.archival.left.filter(|_| self.archival.queue.is_empty()) {
             // The scan for those is to begin then.
-            self.store_has(left);
+            self.ask_store_for(left);
         }
         let Archival { queue, uploads, .. } = &self.archival;
         Ok(uploads.len() < UPLOADS_MAX && (!queue.is_empty() || self.archival.wants_rows(self.applied_seq)))

@@ -7,7 +7,7 @@
 //! It ends with the term, with a proposal that was not committed, or with a store that
 //! fails; everything it knew ends with it.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -49,6 +49,7 @@ use super::timers::{TimerError, Timers};
 use super::toll::Toll;
 use super::unapplied::Unapplied;
 use super::update::{UpdateNews, Updates};
+use super::verify::Unchecked;
 use super::waiting::{Aim, Search};
 use crate::error;
 use crate::run::RunKey;
@@ -162,8 +163,7 @@ pub(super) struct Leader {
     /// Until then workflow tasks that a scan finds are left to the workers that may have them.
     pub(super) patient_until: Instant,
     now: Timestamp,
-    /// Runs written since the last check, if anybody checks.
-    pub(super) written: BTreeSet<RunKey>,
+    pub(super) unchecked: Unchecked,
     /// Of the request being evaluated: the last proposal whose effects its answer shows.
     pub(super) depends: u64,
     /// Of the request being evaluated: it added to the batch.
@@ -213,7 +213,7 @@ impl Leader {
             search,
             patient_until: Instant::now() + config.adoption_window,
             now: Timestamp::ZERO,
-            written: BTreeSet::new(),
+            unchecked: Unchecked::default(),
             depends: 0,
             wrote: false,
             context,
@@ -519,13 +519,17 @@ impl Leader {
         self.next_seq - u64::from(self.building.is_empty())
     }
 
-    /// Whether the store has this proposal. If not it is applied without a nap, and there is another turn then.
+    /// Whether the store has this proposal, which is asked for if not.
     pub(super) fn store_has(&mut self, seq: u64) -> bool {
-        let is_missed = seq > self.applied_seq;
-        if is_missed {
+        self.ask_store_for(seq);
+        seq <= self.applied_seq
+    }
+
+    /// Unless the store has this proposal it is applied without a nap, and there is another turn then.
+    pub(super) fn ask_store_for(&mut self, seq: u64) {
+        if seq > self.applied_seq {
             self.missed_seq = Some(self.missed_seq.map_or(seq, |first| first.min(seq)));
         }
-        !is_missed
     }
 
     /// What is done after the proposal `seq` is committed; it is not yet.
@@ -553,6 +557,9 @@ impl Leader {
     pub(super) fn propose_piece(&mut self) {
         let bytes = self.building.bytes;
         let (writes, after) = self.building.take();
+        if self.context.config.verify_rows {
+            self.unchecked.note_proposed(self.next_seq, &writes);
+        }
         let fence = Fence { term: self.term, seq: self.next_seq, shard_epoch: self.context.group.shard_epoch() };
         self.context.group.note_delay(self.pace.delay());
         self.commits.push_back(Box::pin(self.context.group.propose(Proposal { fence, writes })));

@@ -53,7 +53,7 @@ impl Leader {
             self.depends = self.next_seq;
             heat::note(&run.workflow);
             if self.context.config.verify_rows {
-                self.written.insert(run.clone());
+                self.unchecked.written.insert(run.clone());
             }
             let entry = self.cache.get(&run).expect("inserted above");
             let is_seen_changed = state.is_seen_changed(entry.state.as_deref());

@@ -44,7 +44,7 @@ async fn close(life: &Life, name: &str) -> String {
 }
 
 async fn all_gone(life: &Life) {
-    while rows(life) > 0 {
+    while rows(life).await > 0 {
         tokio::time::sleep(Duration::from_secs(10)).await;
     }
 }

@@ -129,6 +129,7 @@ fn a_signal_to_a_long_history_costs_what_the_first_ones_cost() {
         for number in 1..=SIGNALS {
             life.client.signal("w", "s").await.unwrap();
             if number % WINDOW == 0 {
+                life.store().await;
                 let now = counts.written_bytes.load(Ordering::Relaxed);
                 windows.push(now - before);
                 before = now;

@@ -185,12 +185,12 @@ fn a_damaged_run_in_the_chain_fails_the_reset_and_changes_nothing() {
         let current = async || life.client.describe("w").await.unwrap().workflow_execution_info.unwrap();
         let before = current().await;
         let (mut damage, named) = (Batch::default(), run_ids[RUNS / 2].as_bytes());
-        for key in keys(life).into_iter().filter(|key| key[2] == HISTORY_TABLE) {
-            if life.kv.get(&key).unwrap().unwrap().windows(named.len()).any(|part| part == named) {
+        for key in keys(life).await.into_iter().filter(|key| key[2] == HISTORY_TABLE) {
+            if life.store().await.get(&key).unwrap().unwrap().windows(named.len()).any(|part| part == named) {
                 damage.put(key, &b"no events"[..]);
             }
         }
-        life.kv.write(damage).unwrap();
+        life.store().await.write(damage).unwrap();
         let failed = reset(&life.client, "w", &run_ids[0], FORK, "r").await;
         assert!(matches!(&failed, Err(Error::Internal(why)) if why.contains("cannot be read")), "{failed:?}");
         assert_eq!(current().await, before);

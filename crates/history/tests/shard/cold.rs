@@ -36,7 +36,7 @@ fn what_removals_read() {
     let before = unannounced(&world, CURRENT_TABLE);
     world.live(async |life| {
         tokio::time::sleep(2 * SLEEP).await;
-        assert_eq!(rows(life), 0);
+        assert_eq!(rows(life).await, 0);
     });
     let reads = unannounced(&world, CURRENT_TABLE) - before;
     assert!(reads <= UNFORESEEN_MAX, "{reads} of {RUNS}");

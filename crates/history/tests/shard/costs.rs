@@ -40,8 +40,7 @@ fn a_workflow_with_one_activity() {
         // Not the start of the node.
         run_one(life, "first").await;
         let count = async || {
-            // Until the store has all. Time stands here while there is anything to do.
-            tokio::time::sleep(Duration::from_secs(1)).await;
+            life.store().await;
             let load = |counter: &std::sync::atomic::AtomicUsize| counter.load(Ordering::Relaxed);
             (load(&counts.written_rows), load(&counts.written_bytes), life.wal.stats().bytes)
         };

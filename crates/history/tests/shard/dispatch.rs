@@ -112,6 +112,8 @@ fn a_new_leader_does_not_read_the_runs_that_wait_for_workers() {
     world.live(async |life| {
         for number in 0..WORKFLOWS {
             life.client.start(&format!("w{number}")).await;
+            // Only then can it leave the cache, which is when its tasks are written down.
+            life.store().await;
         }
     });
     let before = counts.state_reads.load(Ordering::Relaxed);

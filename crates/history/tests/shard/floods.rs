@@ -28,14 +28,14 @@ fn requests_are_answered_while_a_flood_of_runs_is_removed() {
             client.start(&format!("w{number}")).await;
             client.terminate(&format!("w{number}")).await.unwrap();
         }
-        let all = rows(life);
+        let all = rows(life).await;
         tokio::time::sleep(RETENTION - MARGIN / 4).await;
         world.ahead_millis.store(60_000, Ordering::Relaxed);
         // Each shard looks at the clock with its first request.
         for number in 0..6 {
             client.start(&format!("new-{number}")).await;
         }
-        let left = rows(life);
+        let left = rows(life).await;
         assert!(all / 2 < left && left < all, "{left} of {all} rows are left");
     });
 }
@@ -52,23 +52,23 @@ fn in_a_flood(test: impl AsyncFnOnce(&Life)) {
         }
         tokio::time::sleep(RETENTION - MARGIN / 4).await;
         world.ahead_millis.store(60_000, Ordering::Relaxed);
-        while closed_runs(life) > 350 {
+        while closed_runs(life).await > 350 {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
         test(life).await;
     });
 }
 
-fn closed_runs(life: &Life) -> usize {
-    keys(life).iter().filter(|key| key[2] == RETENTION_TABLE).count()
+async fn closed_runs(life: &Life) -> usize {
+    keys(life).await.iter().filter(|key| key[2] == RETENTION_TABLE).count()
 }
 
 #[test]
 fn the_shards_of_a_node_take_turns_at_a_flood_of_removals() {
     in_a_flood(async |life| {
-        let before = closed_runs(life);
+        let before = closed_runs(life).await;
         tokio::time::sleep(Duration::from_millis(100)).await;
-        let removed = before - closed_runs(life);
+        let removed = before - closed_runs(life).await;
         assert!((98..=102).contains(&removed), "{removed}, in a hundred slots of two shards");
     });
 }
@@ -77,11 +77,11 @@ fn the_shards_of_a_node_take_turns_at_a_flood_of_removals() {
 fn a_busy_shard_removes_as_many_as_it_adds_without_any_slot() {
     const STARTS: usize = 50;
     in_a_flood(async |life| {
-        let (before, began) = (closed_runs(life), tokio::time::Instant::now());
+        let (before, began) = (closed_runs(life).await, tokio::time::Instant::now());
         for number in 0..STARTS {
             life.client.start(&format!("new-{number}")).await;
         }
-        let (removed, took) = (before - closed_runs(life), began.elapsed());
+        let (removed, took) = (before - closed_runs(life).await, began.elapsed());
         assert!(took < Duration::from_millis(10) && removed >= STARTS - 2, "{removed} in {took:?}");
     });
 }
@@ -98,9 +98,9 @@ fn a_deleted_namespace_goes_at_the_same_pace() {
         }
         life.delete_namespace().await;
         tokio::time::sleep(Duration::from_millis(100)).await;
-        let removed = 1000 - closed_runs(life);
+        let removed = 1000 - closed_runs(life).await;
         assert!((90..=102).contains(&removed), "{removed}, in a hundred slots of two shards");
-        until(async || rows(life) == 0).await;
+        until(async || rows(life).await == 0).await;
     });
 }
 
@@ -132,11 +132,12 @@ fn sockets_are_looked_at_after_each_piece_of_a_flood_of_timers_in_any_shard() {
     world.live(async |life| {
         let began = Instant::now();
         let mut pieces = Vec::new();
-        while keys(life).iter().any(|key| key[2] == TIMER_TABLE) && pieces.len() < 10 * SLEEPERS {
+        for _ in 0..10 * SLEEPERS {
             let before = fired(&world);
             tokio::task::yield_now().await;
             pieces.push(fired(&world) - before);
         }
+        assert!(keys(life).await.iter().all(|key| key[2] != TIMER_TABLE), "the flood is not over");
         pieces.retain(|piece| *piece > 0);
         assert!(pieces.iter().sum::<usize>() > SLEEPERS / 2, "the flood was not seen");
         assert_eq!(pieces.iter().max(), Some(&2), "the first of each shard does not wait");

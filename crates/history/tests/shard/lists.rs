@@ -4,7 +4,8 @@ use api::Error;
 use api::internal::visibility_request::Ask;
 use api::internal::{VisibilityRequest, VisibilityResponse};
 use async_trait::async_trait;
-use cluster::VisibilityService;
+use base::CellRange;
+use cluster::{Router, VisibilityService};
 use history::VisibleRows;
 use prost::Message;
 use temporalio_protos::temporal::api::enums::v1::WorkflowExecutionStatus as Status;
@@ -14,13 +15,16 @@ use temporalio_protos::temporal::api::workflowservice::v1::{
 };
 use tokio::time::Instant;
 
-pub(crate) struct Lists(pub(crate) VisibleRows);
+pub(crate) struct Lists {
+    pub(crate) rows: VisibleRows,
+    pub(crate) router: Router,
+}
 
 impl Lists {
     fn open(&self, namespace_id: &str) -> Vec<WorkflowExecutionInfo> {
         let (mut open, mut cursor) = (Vec::new(), None);
         loop {
-            let (rows, next) = self.0.page(Some(namespace_id), cursor).unwrap();
+            let (rows, next) = self.rows.page(Some(namespace_id), cursor).unwrap();
             let infos = rows.into_iter().map(|(_, row)| WorkflowExecutionInfo::decode(row).unwrap());
             open.extend(infos.filter(|info| info.status() == Status::Running && info.task_queue == "queue"));
             cursor = next;
@@ -39,6 +43,7 @@ fn id(info: &WorkflowExecutionInfo) -> &str {
 #[async_trait]
 impl VisibilityService for Lists {
     async fn call(&self, request: VisibilityRequest, _: Instant) -> Result<VisibilityResponse, Error> {
+        self.router.applied(&[CellRange::part(0, 1)]).await;
         let mut open = self.open(&request.namespace_id);
         let body = match request.ask.unwrap() {
             Ask::Count(_) => {

@@ -218,7 +218,7 @@ fn a_long_history_is_copied_in_pieces() {
         assert_eq!(events.len(), 46);
         client.terminate("w").await.unwrap();
         tokio::time::sleep(Duration::from_secs(2 * 3600)).await;
-        assert_eq!(rows(life), 0, "nothing stays of the copy");
+        assert_eq!(rows(life).await, 0, "nothing stays of the copy");
     });
 }
 
@@ -241,7 +241,7 @@ fn a_deleted_run_is_gone_and_its_id_is_free() {
         tokio::time::sleep(Duration::from_secs(1)).await;
         assert_eq!(client.describe("w").await.unwrap_err(), Error::NotFound("workflow not found for ID: w".into()));
         assert!(matches!(delete(client, "w", "").await.unwrap_err(), Error::NotFound(_)));
-        assert_eq!(rows(life), 0);
+        assert_eq!(rows(life).await, 0);
         client.start("w").await;
     });
 }

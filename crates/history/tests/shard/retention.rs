@@ -21,12 +21,12 @@ pub(crate) const RETENTION: Duration = Duration::from_secs(600);
 pub(crate) const MARGIN: Duration = Duration::from_secs(60);
 
 /// Rows of history's tables, whoever they belong to.
-pub(crate) fn rows(life: &Life) -> usize {
-    keys(life).len()
+pub(crate) async fn rows(life: &Life) -> usize {
+    keys(life).await.len()
 }
 
-pub(crate) fn keys(life: &Life) -> Vec<Bytes> {
-    let all = life.kv.scan(&Scan::range(vec![0, 0], vec![0x10, 0], 100_000)).unwrap();
+pub(crate) async fn keys(life: &Life) -> Vec<Bytes> {
+    let all = life.store().await.scan(&Scan::range(vec![0, 0], vec![0x10, 0], 100_000)).unwrap();
     all.into_iter().map(|(key, _)| key).collect()
 }
 
@@ -54,7 +54,7 @@ fn everything_goes_after_the_retention_time() {
         assert_eq!(client.history("open").await.len(), 2);
         client.terminate("open").await.unwrap();
         tokio::time::sleep(RETENTION + MARGIN).await;
-        assert_eq!(rows(life), 0);
+        assert_eq!(rows(life).await, 0);
     });
 }
 
@@ -70,7 +70,7 @@ fn a_far_wake_up_goes_with_a_run_that_was_read_anew() {
     world.live(async |life| {
         life.client.terminate("w").await.unwrap();
         tokio::time::sleep(RETENTION + MARGIN).await;
-        assert_eq!(rows(life), 0);
+        assert_eq!(rows(life).await, 0);
     });
 }
 
@@ -85,11 +85,11 @@ fn a_run_keeps_its_wake_up_between_two_steps_of_one_instant() {
         life.client.complete(&task, (0..ACTIVITIES).map(|id| hasty_activity(&id.to_string())).collect()).await.unwrap();
         world.disk.set_sync_latency(Duration::from_millis(200));
         tokio::time::sleep(Duration::from_millis(100)).await;
-        while rows(life) > ACTIVITIES {
+        while rows(life).await > ACTIVITIES {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
-        assert!(rows(life) > 200, "some have not timed out yet");
-        assert!(keys(life).iter().any(|key| key[2] == TIMER_TABLE), "or a new leader would not know");
+        assert!(rows(life).await > 200, "some have not timed out yet");
+        assert!(keys(life).await.iter().any(|key| key[2] == TIMER_TABLE), "or a new leader would not know");
     });
 }
 
@@ -109,16 +109,16 @@ fn a_timer_does_not_wait_for_the_removals_that_an_outage_has_piled_up() {
             client.start(&format!("w{number}")).await;
             client.terminate(&format!("w{number}")).await.unwrap();
         }
-        rows(life)
+        rows(life).await
     });
     world.ahead_millis.store(3 * RETENTION.as_secs() * 1000, Ordering::Relaxed);
     world.live(async |life| {
         while !life.client.history("sleeper").await.contains(&E::TimerFired) {}
-        let left = rows(life);
+        let left = rows(life).await;
         assert!(left > all * 3 / 4, "{left} of {all} rows are left");
         life.client.terminate("sleeper").await.unwrap();
         tokio::time::sleep(RETENTION + MARGIN).await;
-        assert_eq!(rows(life), 0);
+        assert_eq!(rows(life).await, 0);
     });
 }
 
@@ -130,18 +130,18 @@ fn a_run_goes_that_an_older_version_has_left_among_the_timers() {
         life.client.start("w").await;
         life.client.terminate("w").await.unwrap();
         tokio::time::sleep(MARGIN).await;
-        let key = keys(life).into_iter().find(|key| key[2] == RETENTION_TABLE).unwrap();
+        let key = keys(life).await.into_iter().find(|key| key[2] == RETENTION_TABLE).unwrap();
         let mut batch = Batch::default();
         batch.put([&key[..2], &[TIMER_TABLE], &key[3..]].concat(), Bytes::new());
         batch.delete(key);
-        life.kv.write(batch).unwrap();
-        life.kv.checkpoint().unwrap();
+        life.store().await.write(batch).unwrap();
+        life.store().await.checkpoint().unwrap();
     });
     world.live(async |life| {
         life.client.describe("w").await.unwrap();
-        assert!(keys(life).iter().all(|key| key[2] != RETENTION_TABLE));
+        assert!(keys(life).await.iter().all(|key| key[2] != RETENTION_TABLE));
         tokio::time::sleep(RETENTION).await;
-        assert_eq!(rows(life), 0);
+        assert_eq!(rows(life).await, 0);
     });
 }
 
@@ -156,14 +156,14 @@ fn runs_go_unread_and_share_their_commits() {
             life.client.terminate(&format!("w{number}")).await.unwrap();
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
-        let all = rows(life);
+        let all = rows(life).await;
         tokio::time::sleep(RETENTION - Duration::from_secs(4)).await;
-        assert_eq!(rows(life), all, "none before its time");
+        assert_eq!(rows(life).await, all, "none before its time");
         let count = || [&world.counts.writes, &world.counts.state_reads].map(|count| count.swap(0, Ordering::Relaxed));
         count();
         tokio::time::sleep(Duration::from_millis(4500)).await;
         let [writes, state_reads] = count();
-        assert_eq!((rows(life), state_reads), (0, 0));
+        assert_eq!((rows(life).await, state_reads), (0, 0));
         assert!(writes <= RUNS / 12, "{writes} commits");
     });
 }
@@ -185,20 +185,20 @@ fn a_run_with_an_errand_left_stays_even_if_retention_wakes_it() {
         let closed = client.events_of_run("parent", &run_id).await.pop().unwrap().event_time.unwrap();
         let at = (Timestamp::from_proto(&closed) + RETENTION).as_nanos().to_be_bytes();
         let table = [&base::cell_of(&client.namespace_id, "parent").to_be_bytes()[..], &[PENDING_TABLE]].concat();
-        let key = keys(life).into_iter().find(|key| key.starts_with(&table)).unwrap();
+        let key = keys(life).await.into_iter().find(|key| key.starts_with(&table)).unwrap();
         let mut batch = Batch::default();
         batch.put([&key[..2], &[RETENTION_TABLE], &at, &key[3..]].concat(), Bytes::new());
-        life.kv.write(batch).unwrap();
-        life.kv.checkpoint().unwrap();
+        life.store().await.write(batch).unwrap();
+        life.store().await.checkpoint().unwrap();
     });
     world.live(async |life| {
         hinder(life);
         tokio::time::sleep(RETENTION).await;
-        assert!(keys(life).iter().all(|key| key[2] != RETENTION_TABLE), "it was woken");
+        assert!(keys(life).await.iter().all(|key| key[2] != RETENTION_TABLE), "it was woken");
         life.client.describe("parent").await.unwrap();
         life.hinder(|_| false);
         tokio::time::sleep(2 * RETENTION).await;
-        assert_eq!(rows(life), 0);
+        assert_eq!(rows(life).await, 0);
     });
 }
 
@@ -255,7 +255,7 @@ fn a_deleted_namespace_leaves_nothing() {
         life.delete_namespace().await;
         let refused = client.start_with(client.start_request("late")).await.unwrap_err();
         assert!(matches!(refused, Error::NamespaceNotFound(_)), "{refused}");
-        while rows(life) > 0 {
+        while rows(life).await > 0 {
             tokio::time::sleep(MARGIN).await;
         }
         until(async || !life.knows_namespace()).await;
@@ -275,7 +275,21 @@ fn a_deleted_namespace_leaves_nothing_of_what_was_still_being_written() {
         assert!(started.contains(&true) && started.contains(&false), "{started:?}");
         until(async || !life.knows_namespace()).await;
         tokio::time::sleep(MARGIN).await;
-        assert_eq!(rows(life), 0);
+        assert_eq!(rows(life).await, 0);
+    });
+}
+
+/// Each scan waits for the store to have what was written before it, and nothing else comes that would wake the shard.
+#[test]
+fn the_removal_of_a_namespace_waits_for_no_nap() {
+    World::new().live(async |life| {
+        for number in 0..20 {
+            life.client.start(&format!("w{number}")).await;
+        }
+        life.delete_namespace().await;
+        // Simulated, and a quarter of a nap.
+        tokio::time::sleep(Duration::from_millis(50)).await;
+        assert_eq!(rows(life).await, 0);
     });
 }
 
@@ -292,7 +306,7 @@ fn the_record_of_a_deleted_namespace_stays_as_long_as_was_asked_for() {
         };
         life.change_namespace(delete).await;
         tokio::time::sleep(HOUR).await;
-        assert!(rows(life) == 0 && life.knows_namespace());
+        assert!(rows(life).await == 0 && life.knows_namespace());
         tokio::time::sleep(HOUR + MARGIN).await;
         until(async || !life.knows_namespace()).await;
     });

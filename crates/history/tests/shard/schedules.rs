@@ -64,8 +64,8 @@ async fn trigger(client: &Client, id: &str, request_id: &str) {
 }
 
 /// The ids of all runs whose workflow id begins so, in order.
-fn started(life: &Life, prefix: &str) -> Vec<String> {
-    let rows = VisibleRows::new(std::sync::Arc::new(life.kv.clone()));
+async fn started(life: &Life, prefix: &str) -> Vec<String> {
+    let rows = VisibleRows::new(std::sync::Arc::new(life.store().await.clone()));
     let (mut ids, mut cursor) = (Vec::new(), None);
     loop {
         let (page, next) = rows.page(Some(&life.client.namespace_id), cursor).unwrap();
@@ -95,7 +95,7 @@ fn every_time_acts_once_over_power_cuts() {
         let info = async || describe(&life.client, "all").await.unwrap().info.unwrap();
         // The last life may have begun what it did not finish.
         tokio::time::sleep(Duration::from_secs(1)).await;
-        until(async || info().await.action_count == i64::try_from(started(life, "of-all").len()).unwrap()).await;
+        until(async || info().await.action_count == i64::try_from(started(life, "of-all").await.len()).unwrap()).await;
         let info = info().await;
         let created = Timestamp::from_proto(&info.create_time.unwrap());
         let next = Timestamp::from_proto(&info.future_action_times[0]);
@@ -109,7 +109,7 @@ fn every_time_acts_once_over_power_cuts() {
                 format!("of-all-{time}")
             })
             .collect();
-        assert_eq!(started(life, "of-all"), expected);
+        assert_eq!(started(life, "of-all").await, expected);
         assert_eq!((info.missed_catchup_window, info.buffer_dropped, info.overlap_skipped), (0, 0, 0));
     });
 }
@@ -120,11 +120,11 @@ fn the_end_of_a_workflow_lets_the_next_begin() {
     world.live(async |life| {
         create(&life.client, "one", Overlap::BufferAll).await;
         tokio::time::sleep(3 * MINUTE).await;
-        assert_eq!(started(life, "of-one").len(), 1);
+        assert_eq!(started(life, "of-one").await.len(), 1);
     });
     world.live(async |life| {
         for begun in 1..=3 {
-            until(async || started(life, "of-one").len() == begun).await;
+            until(async || started(life, "of-one").await.len() == begun).await;
             let task = life.client.poll_workflow(QUEUE).await;
             life.client.complete(&task, vec![complete_workflow()]).await.unwrap();
         }
@@ -147,12 +147,12 @@ fn a_repeated_trigger_acts_once_and_a_deleted_schedule_leaves_nothing() {
         trigger(client, "x", "once").await;
         trigger(client, "x", "once").await;
         until(async || describe(client, "x").await.unwrap().info.unwrap().action_count == 1).await;
-        assert_eq!(started(life, "of-x").len(), 1);
+        assert_eq!(started(life, "of-x").await.len(), 1);
         let request = wf::DeleteScheduleRequest { schedule_id: "x".into(), ..wf::DeleteScheduleRequest::default() };
         client.raw("x", Request::DeleteSchedule(request)).await.unwrap();
         assert_eq!(describe(client, "x").await.unwrap_err(), Error::NotFound("schedule not found".into()));
         tokio::time::sleep(5 * MINUTE).await;
-        assert_eq!(started(life, "of-x").len(), 1);
+        assert_eq!(started(life, "of-x").await.len(), 1);
         assert!(client.describe("x").await.is_ok());
     });
 }
@@ -195,6 +195,7 @@ fn an_action_of_a_long_backfill_costs_what_one_of_a_short_one_does() {
             let request = wf::PatchScheduleRequest { schedule_id: "x".into(), patch, ..Default::default() };
             client.raw("x", Request::PatchSchedule(request)).await.unwrap();
             until(async || describe(client, "x").await.unwrap().info.unwrap().action_count >= actions.into()).await;
+            life.store().await;
         });
         world.counts.written_bytes.load(Ordering::Relaxed) / actions as usize
     };

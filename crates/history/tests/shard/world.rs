@@ -10,7 +10,7 @@ use api::Error;
 use api::internal::history_request::Request;
 use api::internal::{HistoryRequest, HistoryResponse};
 use async_trait::async_trait;
-use base::{Clock, Entropy, NodeId, SeededEntropy, TcpNet, Timestamp};
+use base::{CellRange, Clock, Entropy, NodeId, SeededEntropy, TcpNet, Timestamp};
 use cluster::{HistoryService, Member, Namespace, NamespaceChange, Node};
 use consensus::Role;
 use history::{Config, Handle, Service, VisibleRows};
@@ -59,7 +59,7 @@ pub(crate) struct World {
 pub(crate) struct Life {
     pub(crate) client: Client,
     pub(crate) matching: Arc<FakeMatching>,
-    pub(crate) kv: MemoryKv,
+    kv: MemoryKv,
     pub(crate) wal: Wal,
     /// Ends the shards, and nothing else of the node.
     pub(crate) shutdown: CancellationToken,
@@ -163,7 +163,10 @@ impl World {
         let handle = service.handle();
         router.serve_history(Arc::new(handle.clone()));
         router.serve_matching(matching.clone());
-        router.serve_visibility(Arc::new(Lists(VisibleRows::new(Arc::new(self.kv.clone())))));
+        router.serve_visibility(Arc::new(Lists {
+            rows: VisibleRows::new(Arc::new(self.kv.clone())),
+            router: router.clone(),
+        }));
         let (demanding, to_shards) = (Arc::clone(&matching), router.clone());
         tasks.spawn(async move { demanding.send_demands(to_shards).await });
         let shutdown = CancellationToken::new();
@@ -175,6 +178,12 @@ impl World {
 }
 
 impl Life {
+    /// With all that was committed here: a shard for whose store nobody waits applies that only after its nap.
+    pub(crate) async fn store(&self) -> &MemoryKv {
+        self.node.router().applied(&[CellRange::part(0, 1)]).await;
+        &self.kv
+    }
+
     /// Asks the shard here and no other.
     pub(crate) async fn ask(&self, workflow_id: &str, request: Request) -> Result<HistoryResponse, Error> {
         let request = self.client.addressed(workflow_id, request);
