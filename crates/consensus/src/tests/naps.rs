@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use base::{NodeId, Term};
+use storage::MemoryKv;
 use tokio::time::{Instant, sleep};
 
 use super::harness::*;
@@ -106,4 +107,23 @@ async fn a_crash_in_a_nap_loses_nothing() {
     cluster.restart(1).await;
     cluster.leader().await;
     assert_eq!(cluster.get(1, "key").as_deref(), Some("xxx"));
+}
+
+/// The hint rides with entries 16 and 32, and tells of those before them.
+#[tokio::test(start_paused = true)]
+async fn a_replica_that_starts_without_a_leader_applies_what_its_last_hint_tells() {
+    let mut cluster = Cluster::start(3, config()).await;
+    let (leader, term) = cluster.leader().await;
+    let mut seq = 1;
+    while commit(&cluster.group(leader), term, seq, 1).await < 40 {
+        seq += 1;
+    }
+    for id in 1..=3 {
+        cluster.crash(id).await;
+    }
+    // Nothing was checkpointed.
+    cluster.nodes.get_mut(&leader).unwrap().kv = MemoryKv::new();
+    cluster.restart(leader).await;
+    sleep(NAP).await;
+    assert_eq!(cluster.group(leader).applied_index(), 31);
 }
