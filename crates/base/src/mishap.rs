@@ -24,6 +24,8 @@ pub enum Mishap {
     TaskKept,
     /// A committed entry has no room to wait in memory, and is read again to be applied.
     HollowEntry,
+    /// The log takes a sync for that of a crowd whose commits queue, and leaves gaps.
+    SeemingCrowd,
 }
 
 impl Mishap {
@@ -42,6 +44,8 @@ impl Mishap {
     const fn one_of(self) -> u64 {
         match self {
             Self::RefusedForAMoment | Self::HollowEntry => 32,
+            // Its gaps go on for many syncs.
+            Self::SeemingCrowd => 128,
             // There are few.
             Self::AnswerLost | Self::TaskKept => 6,
             Self::DeposedWithGap => 3,

@@ -85,6 +85,8 @@ moments! {
     LeaseChanged,
     /// Committed entries waited for more, to be applied with them.
     ApplyPutOff,
+    /// The log left a gap between two syncs.
+    SyncPutOff,
 }
 
 impl Reached {

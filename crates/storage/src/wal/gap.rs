@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use base::Mishap;
 use tokio::time::Instant;
 
 /// Appends in one sync. Fewer are of callers who would wait for each other, or of a few shards, which their pauses keep together.
@@ -40,6 +41,8 @@ impl Gaps {
     pub(super) fn after(&mut self, Synced { began, appends, bytes, delay }: Synced) -> Option<Instant> {
         if appends >= CROWD {
             self.crowd = Some((began, (delay / DELAY_PARTS).min(GAP_MAX)));
+        } else if Mishap::SeemingCrowd.strikes() {
+            self.crowd = Some((began, GAP_MAX));
         }
         let (came, gap) = self.crowd?;
         (began < came + CROWD_MEMORY && bytes < BYTES_ENOUGH && gap >= GAP_MIN).then(|| began + gap)

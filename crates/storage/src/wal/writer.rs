@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use base::Planted;
+use base::{Planted, Reached};
 use tokio::time::Instant;
 
 use super::gap::{Gaps, Synced};
@@ -138,6 +138,7 @@ impl Writer {
         let gap_end = self.gap_end.take();
         if self.backlog.is_empty() {
             if let Some(until) = gap_end.filter(|until| Instant::now() < *until) {
+                Reached::SyncPutOff.note();
                 return Ok(Next::Gap(until));
             }
             match self.shared.queue.take() {
