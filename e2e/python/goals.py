@@ -13,7 +13,7 @@ from statistics import median
 
 from loads import WINDOW, bench, on_new_node, on_new_nodes
 from servers import Floor
-from turns import FIGURES, chosen, take_turns, tell
+from turns import WITH_LOAD, chosen, take_turns, tell
 
 EACH = [*WINDOW, "--verify-max", "0"]
 # The number of nodes, and the load.
@@ -44,7 +44,7 @@ def main() -> None:
         if name in wanted:
             ours, theirs = (partial(on, binary, nodes, [*EACH, *load]) for on in (on_new_nodes, on_floor if is_floor else on_new_nodes))
             runs = take_turns(pairs, ours, partial(theirs, server=other))
-            tell(runs, name, os.path.basename(other), FIGURES | {"load CPU, ms each": lambda report: report["bench_cpu_ms_each"]})
+            tell(runs, name, os.path.basename(other), WITH_LOAD)
     if is_floor and TIMERS in wanted:
         reports = [on_new_node(binary, [*EACH, "-c", "4000", "--scenario", "timers"]) for _ in range(pairs)]
         dated, seen = (median(report[f"timer_{how}_late_ms"]["p99"] for report in reports) for how in ("fired", "seen"))

@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from loads import SECONDS, WINDOW, on_new_node, on_new_nodes
 from restate import VERSION, Restate
-from turns import chosen, compare
+from turns import WITH_LOAD, chosen, compare, take_turns, tell
 
 
 class Load(NamedTuple):
@@ -67,7 +67,7 @@ def main() -> None:
             for name in rows:
                 load = LOADS[name]
                 theirs = partial(restate.run, load.nodes, load.in_flight, load.activities, SECONDS, load.rate)
-                compare(pairs, name, partial(ours, load), f"Restate {VERSION}", theirs)
+                tell(take_turns(pairs, partial(ours, load), theirs), name, f"Restate {VERSION}", WITH_LOAD)
     if "temporal" in wanted:
         for name in (name for name in rows if name in OF_OFFICIAL):
             load = LOADS[name]

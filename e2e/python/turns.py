@@ -15,6 +15,8 @@ FIGURES = {
     "p50 ms": lambda report: report["latency_ms"]["p50"],
     "p99 ms": lambda report: report["latency_ms"]["p99"],
 }
+# Load and worker share the machine with the servers, so that throughput and latency are theirs, too.
+WITH_LOAD = FIGURES | {"load CPU, ms each": lambda report: report["bench_cpu_ms_each"]}
 OF_SHORT_TURNS = {
     "server CPU, ms each": FIGURES["server CPU, ms each"],
     # Each has had half of the time.

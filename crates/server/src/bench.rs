@@ -8,6 +8,7 @@
 //! ```
 
 mod calls;
+mod connection;
 mod growth;
 mod lists;
 mod load;
@@ -109,6 +110,9 @@ struct Args {
     /// Connections to each address.
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     connections: u32,
+    /// Threads for load and worker [default: one for each two cores, which leaves the others to a server beside them].
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..=1024))]
+    threads: Option<u16>,
     /// Compress requests and take compressed answers, as recent SDKs do unless told otherwise.
     #[arg(long)]
     gzip: bool,

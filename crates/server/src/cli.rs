@@ -273,13 +273,20 @@ enum Shard {
     Of(operators::OfArgs),
 }
 
+fn runtime_for(command: &Command) -> std::io::Result<tokio::runtime::Runtime> {
+    match command {
+        Command::Server(_) => runtime::of_node(),
+        Command::Bench(options) => runtime::of_load(options.threads()),
+        _ => runtime::of_tool(),
+    }
+}
+
 pub(crate) fn main() -> ExitCode {
     let cli = Cli::parse();
     if !matches!(cli.command, Command::Server(Server::Run(_))) {
         telemetry::init(&cli.telemetry);
     }
-    let runtime = if matches!(cli.command, Command::Server(_)) { runtime::of_node() } else { runtime::of_tool() };
-    let runtime = match runtime {
+    let runtime = match runtime_for(&cli.command) {
         Ok(runtime) => runtime,
         Err(error) => {
             output::error(&format!("cannot start the runtime: {error}"));

@@ -25,6 +25,10 @@ pub(crate) fn of_tool() -> io::Result<Runtime> {
     builder().build()
 }
 
+pub(crate) fn of_load(threads: usize) -> io::Result<Runtime> {
+    builder().worker_threads(threads).build()
+}
+
 /// All threads but one rest while that one is enough.
 pub(crate) fn of_node() -> io::Result<Runtime> {
     OF_NODE.get_or_init(|| Workers::new(Limits::USUAL)).build(builder())

@@ -157,7 +157,8 @@ async fn main() {
     let end = begun + WARM_UP + Duration::from_secs_f64(seconds.parse().expect("SECONDS"));
     let lanes = 0..in_flight.parse::<u64>().expect("IN_FLIGHT");
     let lanes: JoinSet<_> = lanes.map(|_| Arc::clone(&load).lane(begun, end)).collect();
-    let look = || (load.done.load(Ordering::Relaxed) as f64, pids.split(',').map(cpu).sum::<f64>(), Instant::now());
+    let done = || load.done.load(Ordering::Relaxed) as f64;
+    let look = || (done(), pids.split(',').map(cpu).sum::<f64>(), Instant::now(), cpu("self"));
     sleep_until(begun + WARM_UP).await;
     let before = look();
     sleep_until(end).await;
@@ -168,6 +169,7 @@ async fn main() {
     let report = serde_json::json!({
         "per_second": (after.0 - before.0) / (after.2 - before.2).as_secs_f64(),
         "server_cpu_ms_each": (after.1 - before.1) / (after.0 - before.0),
+        "bench_cpu_ms_each": (after.3 - before.3) / (after.0 - before.0),
         "latency_ms": { "p50": at(0.5), "p99": at(0.99) },
     });
     println!("{report}");

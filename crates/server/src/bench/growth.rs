@@ -178,7 +178,7 @@ impl<'a> Workflow<'a> {
                 ..Default::default()
             };
             let polled: Result<PollWorkflowTaskQueueResponse, _> =
-                self.remote.once("PollWorkflowTaskQueue", request, POLL_TIMEOUT).await;
+                self.remote.once("PollWorkflowTaskQueue", &request, POLL_TIMEOUT).await;
             match polled {
                 Ok(task) if !task.task_token.is_empty() => return Ok(task),
                 Err(status) if status.code() != Code::DeadlineExceeded => return Err(status.into()),

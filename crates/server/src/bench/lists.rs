@@ -11,7 +11,7 @@ use hdrhistogram::Histogram;
 use serde_json::{Value, json};
 use temporalio_protos::temporal::api::common::v1::{Payload, SearchAttributes, WorkflowType};
 use temporalio_protos::temporal::api::enums::v1::IndexedValueType;
-use temporalio_protos::temporal::api::operatorservice::v1::{AddSearchAttributesRequest, AddSearchAttributesResponse};
+use temporalio_protos::temporal::api::operatorservice::v1::AddSearchAttributesRequest;
 use temporalio_protos::temporal::api::workflowservice::v1::{
     CountWorkflowExecutionsRequest, CountWorkflowExecutionsResponse, ListWorkflowExecutionsRequest,
     ListWorkflowExecutionsResponse, StartWorkflowExecutionRequest,
@@ -92,8 +92,7 @@ async fn fill(args: &Args, remote: &Arc<Remote>) -> anyhow::Result<()> {
         search_attributes: types.iter().map(|(name, kind)| ((*name).to_owned(), *kind as i32)).collect(),
     };
     let path = "/temporal.api.operatorservice.v1.OperatorService/AddSearchAttributes";
-    let _: AddSearchAttributesResponse =
-        remote.first().call(path, request, args.timeout).await.context("no attributes")?;
+    remote.at_first(path, &request, args.timeout).await.context("no attributes")?;
     let expected = count(remote, "").await?.count + i64::try_from(args.workflows)?;
     let next = Arc::new(AtomicU64::new(0));
     let mut loops = JoinSet::new();

@@ -185,7 +185,7 @@ impl Load {
                 return Err(Status::deadline_exceeded("the workflow did not end in time"));
             }
             let polled: Result<GetWorkflowExecutionHistoryResponse, Status> =
-                self.remote.once("GetWorkflowExecutionHistory", request.clone(), left.min(LONG_POLL_TIMEOUT)).await;
+                self.remote.once("GetWorkflowExecutionHistory", &request, left.min(LONG_POLL_TIMEOUT)).await;
             match polled {
                 Ok(page) => {
                     let events = page.history.unwrap_or_default().events;

@@ -43,6 +43,14 @@ const HEEDED: [(&str, &[Scenario]); 20] = [
 #[derive(Clone, Debug)]
 pub(crate) struct Options(pub(super) Args);
 
+impl Options {
+    /// More than the load needs wake each other for nothing, and take cores from the server while they do.
+    pub(crate) fn threads(&self) -> usize {
+        let half = || std::thread::available_parallelism().map_or(1, |cores| cores.get().div_ceil(2));
+        self.0.threads.map_or_else(half, usize::from)
+    }
+}
+
 impl FromArgMatches for Options {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, Error> {
         let args = Args::from_arg_matches(matches)?;

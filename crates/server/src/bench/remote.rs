@@ -3,9 +3,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use bytes::Bytes;
 use prost::Message;
 use temporalio_protos::temporal::api::common::v1::WorkflowExecution;
 use temporalio_protos::temporal::api::history::v1::{History, HistoryEvent};
@@ -18,7 +19,7 @@ use tokio::time::Instant;
 use tonic::{Code, Status};
 
 use super::Args;
-use crate::client::{Client, was_never_sent};
+use super::connection::{Call, Connection, Failure};
 use crate::tls;
 
 /// How long one attempt may take.
@@ -28,7 +29,7 @@ const BACKOFF_MIN: Duration = Duration::from_millis(100);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
 pub(super) struct Remote {
-    clients: Vec<Client>,
+    connections: Vec<Connection>,
     turn: AtomicUsize,
     /// How often a call is repeated at most; as long as its time lasts when it is not said.
     retries_max: Option<u32>,
@@ -45,18 +46,10 @@ impl Remote {
         let Args { address: addresses, connections, namespace, retries, .. } = args;
         let own = args.tls_cert.as_deref().zip(args.tls_key.as_deref());
         let tls = args.tls_ca.as_deref().map(|ca| tls::client(ca, own)).transpose()?;
-        let mut clients = Vec::new();
-        for _ in 0..*connections {
-            for address in addresses {
-                let client = match &tls {
-                    Some(tls) => Client::over_tls(address, Arc::clone(tls))?,
-                    None => Client::lazy(address)?,
-                };
-                clients.push(if args.gzip { client.with_gzip() } else { client });
-            }
-        }
+        let each = (0..*connections).flat_map(|_| addresses);
+        let connections = each.map(|address| Connection::new(address, tls.clone(), args.gzip));
         Ok(Self {
-            clients,
+            connections: connections.collect::<Result<_, _>>()?,
             turn: AtomicUsize::new(0),
             retries_max: *retries,
             namespace: namespace.clone(),
@@ -66,9 +59,10 @@ impl Remote {
         })
     }
 
-    /// The server at the first address, for what is not in the workflow service.
-    pub(super) fn first(&self) -> &Client {
-        &self.clients[0]
+    /// One attempt at the first address, for what is not in the workflow service.
+    pub(super) async fn at_first(&self, path: &str, request: &impl Message, timeout: Duration) -> Result<(), Status> {
+        let answer = self.connections[0].call(&Call::new(path.to_owned(), request), timeout).await;
+        answer.map(drop).map_err(|failure| failure.status)
     }
 
     pub(super) fn identity(&self) -> String {
@@ -119,35 +113,38 @@ impl Remote {
     }
 
     /// One attempt at the next address that can be reached.
-    pub(super) async fn once<Req, Res>(&self, method: &str, request: Req, timeout: Duration) -> Result<Res, Status>
-    where
-        Req: Message + Clone + 'static,
-        Res: Message + Default + 'static,
-    {
-        self.at(self.turn.fetch_add(1, Ordering::Relaxed), method, request, timeout).await
+    pub(super) async fn once<Res: Message + Default>(
+        &self,
+        method: &str,
+        request: &impl Message,
+        timeout: Duration,
+    ) -> Result<Res, Status> {
+        let turn = self.turn.fetch_add(1, Ordering::Relaxed);
+        self.decode(method, self.at(turn, method, &call(method, request), timeout).await?)
     }
 
-    async fn at<Req, Res>(&self, turn: usize, method: &str, request: Req, timeout: Duration) -> Result<Res, Status>
-    where
-        Req: Message + Clone + 'static,
-        Res: Message + Default + 'static,
-    {
+    async fn at(&self, turn: usize, method: &str, call: &Call, timeout: Duration) -> Result<Bytes, Status> {
         let mut tried = 0;
         loop {
-            let client = &self.clients[turn.wrapping_add(tried) % self.clients.len()];
-            // Boxed: a call's state is large, and it is held by futures of futures.
-            let result = Box::pin(client.workflow(method, request.clone(), timeout)).await;
-            let Err(status) = &result else { return result };
+            let connection = &self.connections[turn.wrapping_add(tried) % self.connections.len()];
             tried += 1;
-            if was_never_sent(status) && tried < self.clients.len() {
-                continue;
+            match connection.call(call, timeout).await {
+                Ok(answer) => return Ok(answer),
+                Err(Failure { was_never_sent: true, .. }) if tried < self.connections.len() => {}
+                Err(Failure { status, .. }) => return Err(self.count(method, status)),
             }
-            let name = format!("{method}: {:?}", status.code());
-            let mut errors = self.errors.lock().unwrap_or_else(PoisonError::into_inner);
-            errors.entry(name).or_insert_with(|| (0, status.message().to_owned())).0 += 1;
-            drop(errors);
-            return result;
         }
+    }
+
+    fn decode<Res: Message + Default>(&self, method: &str, answer: Bytes) -> Result<Res, Status> {
+        Res::decode(answer).map_err(|error| self.count(method, Status::internal(error.to_string())))
+    }
+
+    fn count(&self, method: &str, status: Status) -> Status {
+        let name = format!("{method}: {:?}", status.code());
+        let mut errors = self.errors.lock().unwrap_or_else(PoisonError::into_inner);
+        errors.entry(name).or_insert_with(|| (0, status.message().to_owned())).0 += 1;
+        status
     }
 
     /// Whether a call that has failed so many times has failed for good.
@@ -157,17 +154,25 @@ impl Remote {
 
     /// Tries until the deadline, as long as trying again can help, each time at another address.
     /// The request must be safe to repeat (by its request id, or by nature).
-    pub(super) async fn persist<Req, Res>(&self, method: &str, request: Req, deadline: Instant) -> Result<Res, Status>
-    where
-        Req: Message + Clone + 'static,
-        Res: Message + Default + 'static,
-    {
+    pub(super) fn persist<Req: Message, Res: Message + Default>(
+        &self,
+        method: &str,
+        request: Req,
+        deadline: Instant,
+    ) -> impl Future<Output = Result<Res, Status>> {
+        // Not within the future, which would be as large as the request.
+        let call = call(method, &request);
+        drop(request);
+        async move { self.decode(method, self.repeat(method, &call, deadline).await?) }
+    }
+
+    async fn repeat(&self, method: &str, call: &Call, deadline: Instant) -> Result<Bytes, Status> {
         let (mut backoff, mut failures) = (BACKOFF_MIN, 0);
         let turn = self.turn.fetch_add(1, Ordering::Relaxed);
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
             let attempt = turn.wrapping_add(failures as usize);
-            let result = self.at(attempt, method, request.clone(), left.min(CALL_TIMEOUT)).await;
+            let result = self.at(attempt, method, call, left.min(CALL_TIMEOUT)).await;
             failures += 1;
             match result {
                 Err(status)
@@ -219,7 +224,7 @@ impl Remote {
     }
 
     /// `parts` takes a page apart into its events and the next token.
-    async fn pages<Req: Message + Clone + 'static, Res: Message + Default + 'static>(
+    async fn pages<Req: Message, Res: Message + Default>(
         &self,
         method: &str,
         mut token: Vec<u8>,
@@ -237,6 +242,10 @@ impl Remote {
             }
         }
     }
+}
+
+fn call(method: &str, request: &impl Message) -> Call {
+    Call::new(["/temporal.api.workflowservice.v1.WorkflowService/", method].concat(), request)
 }
 
 fn retryable(code: Code) -> bool {

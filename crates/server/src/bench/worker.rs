@@ -75,7 +75,7 @@ impl Worker {
             ..Default::default()
         };
         loop {
-            let polled = self.remote.once("PollWorkflowTaskQueue", request.clone(), POLL_TIMEOUT).await;
+            let polled = self.remote.once("PollWorkflowTaskQueue", &request, POLL_TIMEOUT).await;
             match polled {
                 Ok(task) => self.workflow_task(task).await,
                 Err(_) => tokio::time::sleep(POLL_BACKOFF).await,
@@ -169,7 +169,7 @@ impl Worker {
             ..Default::default()
         };
         loop {
-            let polled = self.remote.once("PollActivityTaskQueue", request.clone(), POLL_TIMEOUT).await;
+            let polled = self.remote.once("PollActivityTaskQueue", &request, POLL_TIMEOUT).await;
             match polled {
                 Ok(task) => self.activity_task(task).await,
                 Err(_) => tokio::time::sleep(POLL_BACKOFF).await,
