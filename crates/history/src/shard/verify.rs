@@ -1,7 +1,8 @@
 //! The law of the overlay, checked where it is asked for (tests, simulation): the rows of a run say what the cached state says.
 //!
-//! Each run is checked twice: as soon as it is proposed, by the store with the proposals that it lacks; and by the store alone
-//! once that has all. The check asks nothing of the store, so that a shard which is checked naps like any other.
+//! A run is checked as soon as it is proposed, by the store with the proposals that it lacks. If it is still in the cache when the
+//! store has caught up, which on a busy shard is seldom, it is checked by that alone, too. The check asks nothing of the store,
+//! so that a shard which is checked naps like any other.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;

@@ -11,7 +11,7 @@ use temporalio_protos::temporal::api::history::v1::History;
 use temporalio_protos::temporal::api::workflow::v1::WorkflowExecutionInfo;
 
 use crate::retention::rows;
-use crate::world::{Life, World};
+use crate::world::{Life, PART_OF_A_NAP, World};
 
 const RETENTION: Duration = Duration::from_secs(600);
 /// Many tries of an archive that is away.
@@ -93,6 +93,23 @@ fn a_history_and_its_line_in_the_list_can_be_read_there() {
         let closed = archive.list_closed(namespace_id, "", 9).await.unwrap();
         let info = WorkflowExecutionInfo::decode(closed[0].info.clone()).unwrap();
         assert_eq!((closed.len(), info.execution.unwrap().run_id, info.history_length), (1, run_id, 3));
+    });
+}
+
+#[test]
+fn an_upload_waits_for_no_nap() {
+    let (world, store) = world();
+    world.live(async |life| {
+        life.change_namespace(archived).await;
+        close(life, "w").await;
+        tokio::time::sleep(RETENTION.saturating_sub(PART_OF_A_NAP)).await;
+        // Both shards begin one.
+        for number in 0..20 {
+            life.client.start(&format!("other{number}")).await;
+        }
+        assert_eq!(store.objects(), []);
+        tokio::time::sleep(2 * PART_OF_A_NAP).await;
+        assert_eq!(store.objects().len(), 2);
     });
 }
 

@@ -9,7 +9,7 @@ use tokio::time::sleep;
 
 use crate::children::{signal_external, start_child};
 use crate::client::{Client, QUEUE, start_timer};
-use crate::world::World;
+use crate::world::{PART_OF_A_NAP, World};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
@@ -89,6 +89,22 @@ fn errands_that_fail_do_not_shut_out_the_others() {
         client.complete(&client.poll_workflow(QUEUE).await, signals.collect()).await.unwrap();
         sleep(10 * MINUTE).await;
         let events = life.client.history("parent-0").await;
+        assert_eq!(events.iter().filter(|kind| **kind == E::WorkflowExecutionSignaled).count(), 40);
+    });
+}
+
+#[test]
+fn errands_without_room_wait_for_no_nap() {
+    let mut world = world();
+    world.config.errands_max = 16;
+    world.live(async |life| {
+        let client = &life.client;
+        client.start("sender").await;
+        let task = client.poll_workflow(QUEUE).await;
+        client.start("receiver").await;
+        client.complete(&task, (0..40).map(|_| signal_external("receiver", "s")).collect()).await.unwrap();
+        sleep(PART_OF_A_NAP).await;
+        let events = client.history("receiver").await;
         assert_eq!(events.iter().filter(|kind| **kind == E::WorkflowExecutionSignaled).count(), 40);
     });
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use api::internal::TaskKind;
 use temporalio_protos::temporal::api::taskqueue::v1::TaskQueue;
 
+use crate::children::until;
 use crate::client::{QUEUE, complete_workflow, hasty_activity, schedule_activity};
 use crate::world::World;
 
@@ -134,6 +135,26 @@ fn a_new_leader_does_not_read_the_runs_that_wait_for_workers() {
             let activity = life.client.poll_activity().await;
             life.client.complete_activity(&activity).await.unwrap();
         }
+    });
+}
+
+#[test]
+fn a_new_leader_reads_no_more_runs_than_came_within_the_last_nap() {
+    const WORKFLOWS: usize = 1000;
+    // Of both shards.
+    const NAP_ENTRIES_MAX: usize = 2 * 64;
+    let mut world = World::new();
+    world.config.cache_runs_max = 4;
+    world.live(async |life| {
+        for number in 0..WORKFLOWS {
+            life.client.start(&format!("w{number}")).await;
+        }
+    });
+    let before = world.counts.state_reads.load(Ordering::Relaxed);
+    world.live(async |life| {
+        until(async || life.matching.offered() == WORKFLOWS).await;
+        let read = world.counts.state_reads.load(Ordering::Relaxed) - before;
+        assert!(read <= NAP_ENTRIES_MAX + 2 * world.config.cache_runs_max, "{read} reads");
     });
 }
 

@@ -15,7 +15,7 @@ use crate::batches;
 use crate::big::{PENDING_TABLE, RETENTION_TABLE, TIMER_TABLE};
 use crate::children::{start_child, until};
 use crate::client::{QUEUE, complete_workflow, hasty_activity, start_timer};
-use crate::world::{Life, World};
+use crate::world::{Life, PART_OF_A_NAP, World};
 
 pub(crate) const RETENTION: Duration = Duration::from_secs(600);
 pub(crate) const MARGIN: Duration = Duration::from_secs(60);
@@ -287,8 +287,7 @@ fn the_removal_of_a_namespace_waits_for_no_nap() {
             life.client.start(&format!("w{number}")).await;
         }
         life.delete_namespace().await;
-        // Simulated, and a quarter of a nap.
-        tokio::time::sleep(Duration::from_millis(50)).await;
+        tokio::time::sleep(PART_OF_A_NAP).await;
         assert_eq!(rows(life).await, 0);
     });
 }

@@ -27,6 +27,8 @@ use crate::lists::Lists;
 use crate::matching::FakeMatching;
 
 const BORN: u64 = 1_700_000_000;
+/// A quarter. Time is simulated: it passes only while all tasks wait.
+pub(crate) const PART_OF_A_NAP: Duration = Duration::from_millis(50);
 
 /// Follows tokio's clock from where the last life ended, unless somebody sets it.
 struct TestClock {
