@@ -104,7 +104,8 @@ struct Args {
     /// Measure this many operations instead.
     #[arg(long)]
     count: Option<u64>,
-    /// Polls of each kind that the worker keeps open (default: as many as operations in flight, 4 to 64).
+    /// Polls of each kind that the worker keeps open [default: as many as operations in flight, 4 to 64]. Each answers its
+    /// task before it polls again, so that further tasks wait in their queue.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pollers: Option<u32>,
     /// Connections to each address.

@@ -1,6 +1,7 @@
 //! Unary gRPC calls straight on `h2`, each within the task of its caller. The load shares its cores with what it measures,
 //! and its time is a part of each latency; the channel of the other tools passes every call through four more tasks.
 //!
+//! It shares no framing and no gzip with `frontend`: a fault of those would cancel itself out, and the load is to check the server.
 //! See `docs/rfd/0045-a-lighter-load.md`.
 
 use std::io::{Read as _, Write as _};
@@ -17,7 +18,7 @@ use h2::client::{ResponseFuture, SendRequest};
 use h2::{Reason, RecvStream};
 use http::header::{CONTENT_TYPE, HeaderName, TE, USER_AGENT};
 use http::uri::{Authority, PathAndQuery, Scheme};
-use http::{HeaderMap, HeaderValue, Method, Request, Uri};
+use http::{HeaderMap, HeaderValue, Method, Request, StatusCode, Uri};
 use prost::Message;
 use rustls::ClientConfig;
 use tokio::task::JoinSet;
@@ -58,7 +59,7 @@ struct Link {
 }
 
 /// A call, ready to be sent any number of times.
-pub(super) struct Call {
+pub(super) struct Prepared {
     path: PathAndQuery,
     message: Bytes,
 }
@@ -87,7 +88,7 @@ impl From<h2::Error> for Failure {
     }
 }
 
-impl Call {
+impl Prepared {
     /// `path` is `/package.Service/Method`.
     pub(super) fn new(path: String, request: &impl Message) -> Self {
         let length = request.encoded_len();
@@ -121,7 +122,7 @@ impl Connection {
     }
 
     /// The encoded answer.
-    pub(super) async fn call(&self, call: &Call, patience: Duration) -> Result<Bytes, Failure> {
+    pub(super) async fn call(&self, call: &Prepared, patience: Duration) -> Result<Bytes, Failure> {
         let exchange = async {
             let (response, heard) = match self.send(call, patience) {
                 Some(sent) => sent,
@@ -137,7 +138,7 @@ impl Connection {
     }
 
     /// `None` if there is no link that takes calls.
-    fn send(&self, call: &Call, patience: Duration) -> Option<(ResponseFuture, Heard)> {
+    fn send(&self, call: &Prepared, patience: Duration) -> Option<(ResponseFuture, Heard)> {
         // A new sender has no call that waits for its turn, and so is always ready.
         let Link { mut sender, heard } = self.link().clone()?;
         let message = if self.is_gzip { call.compressed() } else { call.message.clone() };
@@ -147,7 +148,7 @@ impl Connection {
         Some((response, heard))
     }
 
-    fn head(&self, call: &Call, patience: Duration) -> Request<()> {
+    fn head(&self, call: &Prepared, patience: Duration) -> Request<()> {
         let scheme = if self.tls.is_some() { Scheme::HTTPS } else { Scheme::HTTP };
         let uri = Uri::builder().scheme(scheme).authority(self.authority.clone()).path_and_query(call.path.clone());
         let mut head = Request::new(());
@@ -163,7 +164,7 @@ impl Connection {
         head
     }
 
-    async fn connect_and_send(&self, call: &Call, patience: Duration) -> Result<(ResponseFuture, Heard), Failure> {
+    async fn connect_and_send(&self, call: &Prepared, patience: Duration) -> Result<(ResponseFuture, Heard), Failure> {
         let mut tasks = self.tasks.lock().await;
         // Another caller may have connected meanwhile.
         if let Some(sent) = self.send(call, patience) {
@@ -224,11 +225,25 @@ async fn receive(response: ResponseFuture) -> Result<Bytes, Failure> {
         outcome(&head.headers)?;
     }
     if !head.status.is_success() {
-        return Err(Status::unavailable(format!("the answer is no gRPC, but HTTP {}", head.status)).into());
+        return Err(
+            Status::new(code_of(head.status), format!("the answer is no gRPC, but HTTP {}", head.status)).into()
+        );
     }
     let message = collect(&mut body).await?;
     outcome(&body.trailers().await?.unwrap_or_default())?;
     Ok(unpack(message)?)
+}
+
+/// For what a proxy answers by itself, as in gRPC's `doc/http-grpc-status-mapping.md`.
+fn code_of(status: StatusCode) -> Code {
+    match status.as_u16() {
+        400 => Code::Internal,
+        401 => Code::Unauthenticated,
+        403 => Code::PermissionDenied,
+        404 => Code::Unimplemented,
+        429 | 502..=504 => Code::Unavailable,
+        _ => Code::Unknown,
+    }
 }
 
 fn outcome(headers: &HeaderMap) -> Result<(), Status> {

@@ -19,7 +19,7 @@ use tokio::time::Instant;
 use tonic::{Code, Status};
 
 use super::Args;
-use super::connection::{Call, Connection, Failure};
+use super::connection::{Connection, Failure, Prepared};
 use crate::tls;
 
 /// How long one attempt may take.
@@ -61,7 +61,7 @@ impl Remote {
 
     /// One attempt at the first address, for what is not in the workflow service.
     pub(super) async fn at_first(&self, path: &str, request: &impl Message, timeout: Duration) -> Result<(), Status> {
-        let answer = self.connections[0].call(&Call::new(path.to_owned(), request), timeout).await;
+        let answer = self.connections[0].call(&Prepared::new(path.to_owned(), request), timeout).await;
         answer.map(drop).map_err(|failure| failure.status)
     }
 
@@ -123,7 +123,7 @@ impl Remote {
         self.decode(method, self.at(turn, method, &call(method, request), timeout).await?)
     }
 
-    async fn at(&self, turn: usize, method: &str, call: &Call, timeout: Duration) -> Result<Bytes, Status> {
+    async fn at(&self, turn: usize, method: &str, call: &Prepared, timeout: Duration) -> Result<Bytes, Status> {
         let mut tried = 0;
         loop {
             let connection = &self.connections[turn.wrapping_add(tried) % self.connections.len()];
@@ -166,7 +166,7 @@ impl Remote {
         async move { self.decode(method, self.repeat(method, &call, deadline).await?) }
     }
 
-    async fn repeat(&self, method: &str, call: &Call, deadline: Instant) -> Result<Bytes, Status> {
+    async fn repeat(&self, method: &str, call: &Prepared, deadline: Instant) -> Result<Bytes, Status> {
         let (mut backoff, mut failures) = (BACKOFF_MIN, 0);
         let turn = self.turn.fetch_add(1, Ordering::Relaxed);
         loop {
@@ -244,8 +244,8 @@ impl Remote {
     }
 }
 
-fn call(method: &str, request: &impl Message) -> Call {
-    Call::new(["/temporal.api.workflowservice.v1.WorkflowService/", method].concat(), request)
+fn call(method: &str, request: &impl Message) -> Prepared {
+    Prepared::new(["/temporal.api.workflowservice.v1.WorkflowService/", method].concat(), request)
 }
 
 fn retryable(code: Code) -> bool {

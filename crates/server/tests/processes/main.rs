@@ -2,6 +2,7 @@
 
 mod backlogs;
 mod batches;
+mod bench;
 mod causes;
 mod configuration;
 mod dynamic;

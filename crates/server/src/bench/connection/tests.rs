@@ -17,8 +17,8 @@ async fn listening(is_gzip: bool) -> (TcpListener, Connection) {
     (listener, connection)
 }
 
-fn call_with(text: &str) -> Call {
-    Call::new("/a.Service/Method".to_owned(), &text.to_owned())
+fn call_with(text: &str) -> Prepared {
+    Prepared::new("/a.Service/Method".to_owned(), &text.to_owned())
 }
 
 async fn ask(connection: &Connection, text: &str) -> Result<String, Failure> {
@@ -38,6 +38,10 @@ async fn answer(request: Request<RecvStream>, mut respond: SendResponse<Bytes>) 
     let mut head = Response::new(());
     if text == "refuse" {
         *head.headers_mut() = ending_with("5");
+        return drop(respond.send_response(head, true));
+    }
+    if let Some(status) = text.strip_prefix("HTTP ") {
+        *head.status_mut() = status.parse().unwrap();
         return drop(respond.send_response(head, true));
     }
     let mut body = respond.send_response(head, false).unwrap();
@@ -87,6 +91,10 @@ async fn only_a_whole_message_with_a_good_end_is_an_answer() {
         ("fail late", Code::Aborted),
         ("no status", Code::Internal),
         ("cut", Code::Internal),
+        ("HTTP 401", Code::Unauthenticated),
+        ("HTTP 404", Code::Unimplemented),
+        ("HTTP 418", Code::Unknown),
+        ("HTTP 503", Code::Unavailable),
     ];
     let asking = async {
         for (text, code) in cases {
