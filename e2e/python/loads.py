@@ -35,10 +35,14 @@ def send(servers: DevServer | Cluster, client: subprocess.Popen, number: int) ->
     client.send_signal(number)
 
 
-def in_short_turns(binary: str, both: tuple[DevServer | Cluster, ...], load: list[str]) -> tuple[dict, ...]:
-    """The reports of both, each of which was stopped with its load while the other ran. Latencies mean nothing then."""
+def in_short_turns(binary: str, both: tuple[DevServer | Cluster, ...], *loads: list[str]) -> tuple[dict, ...]:
+    """The reports of both, each of which was stopped with its load while the other ran. Latencies mean nothing then.
+
+    There is one load for both, or one for each.
+    """
     with contextlib.ExitStack() as stack:
-        sides = [(servers, subprocess.Popen(bench_command(binary, servers, load), stdout=subprocess.PIPE)) for servers in both]
+        loaded = zip(both, itertools.cycle(loads))
+        sides = [(servers, subprocess.Popen(bench_command(binary, servers, load), stdout=subprocess.PIPE)) for servers, load in loaded]
         for servers, client in sides:
             stack.callback(send, servers, client, signal.SIGCONT)
             stack.callback(client.kill)

@@ -25,10 +25,13 @@ class Load(NamedTuple):
     rate: int | None = None
     # Of our servers.
     options: tuple[str, ...] = ()
+    # Of our worker, which has no more tasks of a kind at once. That of Restate has no limit.
+    pollers: int | None = None
 
     def arguments(self) -> list[str]:
         rate = ["--rate", str(self.rate)] if self.rate else []
-        return ["-c", str(self.in_flight), "--activities", str(self.activities), "--verify-max", "0", *rate, *WINDOW]
+        pollers = ["--pollers", str(self.pollers)] if self.pollers else []
+        return ["-c", str(self.in_flight), "--activities", str(self.activities), "--verify-max", "0", *rate, *pollers, *WINDOW]
 
 
 LOADS = {
@@ -41,6 +44,8 @@ LOADS = {
     "3 nodes, one at a time": Load(1, nodes=3),
     "64 shards, 400 in flight": Load(400, options=("--shards", "64")),
     "64 shards, 3 nodes, 400 in flight": Load(400, nodes=3, options=("--shards", "64")),
+    "64 shards, 400 polls": Load(400, options=("--shards", "64"), pollers=400),
+    "64 shards, 3 nodes, 400 polls": Load(400, nodes=3, options=("--shards", "64"), pollers=400),
 }
 # It is one node, and would not get through the others within a window.
 OF_OFFICIAL = ("50 in flight", "one at a time")

@@ -26,6 +26,8 @@ pub(crate) enum Part {
     Hot,
     /// With the 64 shards that a cluster has by default, beside the few of all other parts.
     Shards,
+    /// A worker with a poll for each workflow in flight, beside the 64 of all other parts.
+    Polls,
     /// Workflows of the SDK for Go that are long or wide, beside small ones.
     Shapes,
     /// A million closed workflows, kept and then removed.
@@ -127,6 +129,7 @@ fn prepare(part: Part) -> Result<(&'static str, Option<OsString>)> {
         }
         Part::Hot => ("hot_spots.py", None),
         Part::Shards => ("shards.py", None),
+        Part::Polls => ("polls.py", None),
         Part::Shapes => ("shapes.py", Some(e2e::go_build("./shapes")?.into())),
         Part::Closed => ("aging.py", Some("closed".into())),
         Part::Closed64 => ("aging.py", Some("closed64".into())),
