@@ -8,20 +8,16 @@ per cent. Latencies mean nothing then, and neither does `--rate`. The load of bo
 """
 
 import sys
-import time
 
-from copies import new_copy
-from loads import SETTLING_SECONDS, in_short_turns, new_node
-from servers import Cluster
+from loads import in_short_turns, new_nodes, settle
 from turns import OF_SHORT_TURNS, tell
 
 TOLD = OF_SHORT_TURNS | {"MB": lambda report: report["server_resident_bytes"] / 1e6}
 
 
 def run(after: str, before: str, nodes: int, load: list[str]) -> tuple[dict, ...]:
-    new = new_node if nodes == 1 else lambda binary: Cluster(binary, nodes)
-    with new(new_copy(after)) as one, new(new_copy(before)) as other:
-        time.sleep(SETTLING_SECONDS if nodes > 1 else 0)
+    with new_nodes(after, nodes) as one, new_nodes(before, nodes) as other:
+        settle(nodes)
         return in_short_turns(after, (one, other), load)
 
 

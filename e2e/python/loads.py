@@ -70,10 +70,16 @@ def on_new_node(binary: str, *loads: list[str], server: str | None = None, optio
         return [bench(binary, node, load) for load in loads][-1]
 
 
+def new_nodes(server: str, nodes: int, *options: str) -> contextlib.AbstractContextManager[DevServer | Cluster]:
+    """Of a copy of the program. Several have to settle before they are measured."""
+    return new_node(new_copy(server), *options) if nodes == 1 else Cluster(new_copy(server), nodes, options=options)
+
+
+def settle(nodes: int) -> None:
+    time.sleep(SETTLING_SECONDS if nodes > 1 else 0)
+
+
 def on_new_nodes(binary: str, nodes: int, load: list[str], server: str | None = None, options: tuple[str, ...] = ()) -> dict:
-    server = new_copy(server or binary)
-    if nodes == 1:
-        return on_new_node(binary, load, server=server, options=options)
-    with Cluster(server, nodes, options=options) as cluster:
-        time.sleep(SETTLING_SECONDS)
-        return bench(binary, cluster, load)
+    with new_nodes(server or binary, nodes, *options) as servers:
+        settle(nodes)
+        return bench(binary, servers, load)

@@ -9,13 +9,10 @@ import contextlib
 import json
 import subprocess
 import tempfile
-import time
 from functools import partial
 
-from copies import new_copy
-from loads import SETTLING_SECONDS, bench, bench_command, new_node
+from loads import bench, bench_command, new_nodes, settle
 from processes import peak_bytes, written_bytes
-from servers import Cluster
 from turns import command_line, take_turns, tell, tell_terms
 
 ROWS = {"one": 1, "three": 3}
@@ -29,12 +26,9 @@ FIGURES = {name: lambda report, name=name: report[name] for name in NAMES}
 
 def run(binary: str, nodes: int, server: str, input_bytes: int) -> dict:
     with contextlib.ExitStack() as stack:
-        if nodes == 1:
-            servers, elections = stack.enter_context(new_node(new_copy(server), *OPTIONS)), lambda: 0
-        else:
-            servers = stack.enter_context(Cluster(new_copy(server), nodes, options=OPTIONS))
-            elections = servers.terms
-            time.sleep(SETTLING_SECONDS)
+        servers = stack.enter_context(new_nodes(server, nodes, *OPTIONS))
+        elections = servers.terms if nodes > 1 else lambda: 0
+        settle(nodes)
         elected, written = elections(), written_bytes(tempfile.gettempdir())
         with subprocess.Popen(bench_command(binary, servers, OTHERS), stdout=subprocess.PIPE) as others:
             report = bench(binary, servers, [*STARTS, "--input-bytes", str(input_bytes)])

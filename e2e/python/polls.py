@@ -6,11 +6,9 @@ A poll of `bench` answers its task before it polls again. So by default most of 
 """
 
 import sys
-import time
+from functools import partial
 
-from copies import new_copy
-from loads import SETTLING_SECONDS, WINDOW, in_short_turns, new_node
-from servers import Cluster
+from loads import WINDOW, in_short_turns, new_nodes, settle
 from turns import OF_SHORT_TURNS, chosen, tell
 
 # Nodes, and shards.
@@ -19,12 +17,9 @@ LOAD = ["-c", "400", "--verify-max", "100", *WINDOW]
 
 
 def run(binary: str, nodes: int, shards: int) -> tuple[dict, ...]:
-    def new():
-        options = ("--shards", str(shards))
-        return new_node(new_copy(binary), *options) if nodes == 1 else Cluster(new_copy(binary), nodes, options=options)
-
+    new = partial(new_nodes, binary, nodes, "--shards", str(shards))
     with new() as one, new() as other:
-        time.sleep(SETTLING_SECONDS if nodes > 1 else 0)
+        settle(nodes)
         return in_short_turns(binary, (one, other), [*LOAD, "--pollers", "400"], LOAD)
 
 

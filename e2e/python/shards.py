@@ -6,12 +6,9 @@ With BEFORE, both builds have 64 shards. All on new nodes; in short turns, unles
 """
 
 import sys
-import time
 from functools import partial
 
-from copies import new_copy
-from loads import SETTLING_SECONDS, WINDOW, bench, in_short_turns, new_node, on_new_nodes
-from servers import Cluster
+from loads import WINDOW, bench, in_short_turns, new_nodes, on_new_nodes, settle
 from turns import FIGURES, OF_SHORT_TURNS, chosen, compare, take_turns, tell
 
 MANY = ("--shards", "64")
@@ -28,17 +25,14 @@ TOLD = OF_SHORT_TURNS | {
 
 
 def run(binary: str, before: str | None, nodes: int, in_flight: int) -> tuple[dict, ...]:
-    def new(server: str, options: tuple[str, ...]):
-        return new_node(new_copy(server), *options) if nodes == 1 else Cluster(new_copy(server), nodes, options=options)
-
-    with new(binary, MANY) as one, new(before or binary, MANY if before else ()) as other:
-        time.sleep(SETTLING_SECONDS if nodes > 1 else 0)
+    with new_nodes(binary, nodes, *MANY) as one, new_nodes(before or binary, nodes, *(MANY if before else ())) as other:
+        settle(nodes)
         return in_short_turns(binary, (one, other), ["-c", str(in_flight), "--verify-max", "100", *WINDOW])
 
 
 def run_light(binary: str, rows: list[str], server: str, options: tuple[str, ...]) -> dict[str, dict]:
-    with Cluster(new_copy(server), options=options) as cluster:
-        time.sleep(SETTLING_SECONDS)
+    with new_nodes(server, 3, *options) as cluster:
+        settle(3)
         return {row: bench(binary, cluster, [*LIGHT[row], "--verify-max", "100", *WINDOW]) for row in rows}
 
 

@@ -75,8 +75,17 @@ pub(crate) enum Part {
 }
 
 /// Those of `docs/benchmarks.md`.
-const GOALS: &[Part] =
-    &[Part::Peers, Part::Limits, Part::Closed, Part::Closed64, Part::Steady, Part::Backlog, Part::Open, Part::Hot];
+const GOALS: &[Part] = &[
+    Part::Peers,
+    Part::Polls,
+    Part::Limits,
+    Part::Closed,
+    Part::Closed64,
+    Part::Steady,
+    Part::Backlog,
+    Part::Open,
+    Part::Hot,
+];
 
 pub(crate) fn chosen(named: &[Part], is_all: bool) -> &[Part] {
     match named {
