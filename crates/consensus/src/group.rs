@@ -207,7 +207,9 @@ impl Group {
         let trusted = self.shared.timing.lease_trusted.min(awake_for);
         let _hurry = (trusted == awake_for).then(|| self.shared.gatherer.hurry());
         let option = LinearizerOption::new(Some(trusted), true);
-        let linearizer = match self.shared.raft.get_read_linearizer(option).await {
+        // A fresh lease is proved in this task, which needs the group's clock for that; only a stale one is left to Raft's.
+        let proof = Arc::clone(&self.shared.sleeper.clock).scope(self.shared.raft.get_local_read_linearizer(option));
+        let linearizer = match proof.await {
             Ok(linearizer) => linearizer,
             Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward))) => {
                 return Err(ProposeError::NotLeader(term, forward.leader_id.map(replica::node)));

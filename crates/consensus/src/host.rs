@@ -507,6 +507,7 @@ impl Inner {
             // Until its `Candidacy` says so.
             enable_elect: false,
             enable_pre_vote: Some(true),
+            enable_local_lease_read: Some(true),
             // Or a leader that restarts would campaign at once, without asking whether another one leads.
             enable_leader_restore: Some(false),
             // Or a leader whose answers were late once would keep silent until another is elected. See `quorum`.

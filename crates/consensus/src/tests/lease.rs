@@ -4,9 +4,11 @@
 use std::time::Duration;
 
 use base::Term;
+use futures_util::FutureExt as _;
 use tokio::time::{Instant, timeout};
 
 use super::harness::*;
+use crate::Config;
 
 /// One voter is cut off for longer than any lease, the other acknowledges the leader, the
 /// leader is cut off, and `pause` later the voter that knew of it restarts and the other
@@ -79,4 +81,21 @@ async fn reads_need_no_message_while_the_lease_is_fresh() {
     }
     assert_eq!(Instant::now(), start);
     assert!(group.read_barrier(Term(term.0 + 1)).await.is_err());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_fresh_lease_is_proved_without_another_task_and_covers_what_was_answered() {
+    let cluster = Cluster::start(3, Config { sleep_after: Some(Duration::from_secs(1)), ..config() }).await;
+    let (leader, term) = cluster.leader().await;
+    let group = cluster.group(leader);
+    // The second time the group's clock is behind real time.
+    for seq in 1..=2 {
+        group.read_barrier(term).await.unwrap();
+        tokio::time::sleep(Duration::from_millis(10)).await;
+        let index = group.propose(proposal(term, seq, put("key", "1"))).await.unwrap().index;
+        let proved = group.prove_leadership(term).now_or_never();
+        assert_eq!(proved.map(Result::ok), Some(Some(index)), "proposal {seq}");
+        tokio::time::sleep(Duration::from_secs(60)).await;
+        assert!(group.status().asleep);
+    }
 }
