@@ -16,7 +16,8 @@ from servers import Cluster, DevServer
 # A new cluster moves its leaders, which is not what is to be measured.
 SETTLING_SECONDS = 10
 SECONDS = 10
-WINDOW = ["--warmup", "2s", "--duration", f"{SECONDS}s"]
+WARMUP_SECONDS = 2
+WINDOW = ["--warmup", f"{WARMUP_SECONDS}s", "--duration", f"{SECONDS}s"]
 TURN_SECONDS = 0.15
 
 

@@ -18,16 +18,24 @@ ROWS = {"400 in flight": (1, 400), "50 in flight": (1, 50), "3 nodes, 400 in fli
 LIGHT = {"3 nodes, 20 a second": ["--rate", "20"], "3 nodes, 100 a second": ["--rate", "100"], "3 nodes, one at a time": ["-c", "1"]}
 # One node is busy with this, and not overloaded.
 MODERATE = "500 a second"
+# Each is a read for which the leader of its shard proves that it leads.
+READS = {"3 nodes, histories": 50, "3 nodes, one history at a time": 1}
+STORED = "2000"
 TOLD = OF_SHORT_TURNS | {
     "MB": lambda report: report["server_resident_bytes"] / 1e6,
     "KB written each": lambda report: report["server_written_bytes_each"] / 1e3,
 }
 
 
-def run(binary: str, before: str | None, nodes: int, in_flight: int) -> tuple[dict, ...]:
+def run(binary: str, before: str | None, nodes: int, in_flight: int, is_reading: bool = False) -> tuple[dict, ...]:
     with new_nodes(binary, nodes, *MANY) as one, new_nodes(before or binary, nodes, *(MANY if before else ())) as other:
         settle(nodes)
-        return in_short_turns(binary, (one, other), ["-c", str(in_flight), "--verify-max", "100", *WINDOW])
+        load = ["--verify-max", "100"]
+        if is_reading:
+            for servers in (one, other):
+                bench(binary, servers, ["--name", "read", "--count", STORED, "-c", "50", "--warmup", "0s", *load])
+            load = ["--name", "read", "--workflows", STORED, "--scenario", "histories"]
+        return in_short_turns(binary, (one, other), ["-c", str(in_flight), *load, *WINDOW])
 
 
 def run_light(binary: str, rows: list[str], server: str, options: tuple[str, ...]) -> dict[str, dict]:
@@ -41,9 +49,11 @@ def main() -> None:
         sys.exit(__doc__)
     binary, pairs, *rest = sys.argv[1:]
     before = rest[0] if rest else None
-    name, wanted = "before" if before else "few shards", chosen([*ROWS, MODERATE, *LIGHT], rest[1:])
+    name, wanted = "before" if before else "few shards", chosen([*ROWS, *READS, MODERATE, *LIGHT], rest[1:])
     for row in (row for row in wanted if row in ROWS):
         tell([run(binary, before, *ROWS[row]) for _ in range(int(pairs))], row, name, TOLD)
+    for row in (row for row in wanted if row in READS):
+        tell([run(binary, before, 3, READS[row], is_reading=True) for _ in range(int(pairs))], row, name, OF_SHORT_TURNS)
     if MODERATE in wanted:
         moderate = partial(on_new_nodes, binary, 1, ["-c", "400", "--rate", "500", "--verify-max", "100", *WINDOW])
         compare(int(pairs), MODERATE, partial(moderate, binary, MANY), name, partial(moderate, before or binary, MANY if before else ()))

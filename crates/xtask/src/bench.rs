@@ -22,6 +22,8 @@ pub(crate) enum Part {
     Origin,
     /// Beside the floor, which does the least that gets the same load done.
     Limits,
+    /// Where the time goes, under the loads of those two. Needs root.
+    Profiles,
     /// All on one workflow, one task queue or one shard; and one long history.
     Hot,
     /// With the 64 shards that a cluster has by default, beside the few of all other parts.
@@ -78,6 +80,7 @@ pub(crate) enum Part {
 const GOALS: &[Part] = &[
     Part::Peers,
     Part::Polls,
+    Part::Origin,
     Part::Limits,
     Part::Closed,
     Part::Closed64,
@@ -135,6 +138,10 @@ fn prepare(part: Part) -> Result<(&'static str, Option<OsString>)> {
             // With the server's package, so that the libraries are those that were built for it.
             shell::cargo(&["build", "--profile=shipped", "--package=server", "--package=floor", "--bin=floor"])?;
             ("goals.py", Some(shell::target().join("shipped/floor").into()))
+        }
+        Part::Profiles => {
+            shell::need("perf", "--version", &["linux-perf"])?;
+            ("profiles.py", None)
         }
         Part::Hot => ("hot_spots.py", None),
         Part::Shards => ("shards.py", None),
