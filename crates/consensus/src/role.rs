@@ -26,8 +26,6 @@ pub(crate) async fn watch_role(
     role: watch::Sender<Role>,
 ) {
     let mut server = raft.server_metrics();
-    // Each append changes the time of the last contact, for which neither this task nor openraft's own watcher waits.
-    server.wake_all_only_for(|metrics| RaftServerMetrics { last_leader_contact: None, ..metrics.clone() });
     let mut applied = store.applied.subscribe();
     drop(raft);
     let mut leaders = Leaders::default();

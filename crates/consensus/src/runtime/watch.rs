@@ -1,9 +1,8 @@
 //! The watch channel that openraft gets. A proposal goes through a dozen of them at each replica, most of which have one
 //! waiter or none. Tokio's is made for thousands, and locks eight lists of waiters for each value; this has one.
-//! And it can be told which values are [not worth a wake-up](Receiver::wake_all_only_for).
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::SeqCst};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
 use openraft::rt::watch::{RecvError, SendError};
 use openraft::rt::{OptionalSend, OptionalSync, WatchReceiver, WatchSender};
@@ -19,11 +18,7 @@ struct Shared<T> {
     receivers: AtomicUsize,
     /// Told behind each new version, and behind the last sender.
     changes: Notify,
-    /// Asked while the value is locked for writing. Without it, each value is a new version.
-    is_news: OnceLock<IsNews<T>>,
 }
-
-type IsNews<T> = Box<dyn Fn(&T) -> bool + Send + Sync>;
 
 pub(crate) struct Sender<T>(Arc<Shared<T>>);
 
@@ -38,14 +33,8 @@ impl openraft::rt::Watch for Watch {
     type Ref<'a, T: OptionalSend + 'a> = RwLockReadGuard<'a, T>;
 
     fn channel<T: OptionalSend + OptionalSync>(value: T) -> (Sender<T>, Receiver<T>) {
-        let shared = Arc::new(Shared {
-            value: RwLock::new(value),
-            version: 0.into(),
-            senders: 1.into(),
-            receivers: 0.into(),
-            changes: Notify::new(),
-            is_news: OnceLock::new(),
-        });
+        let (value, changes) = (RwLock::new(value), Notify::new());
+        let shared = Arc::new(Shared { value, version: 0.into(), senders: 1.into(), receivers: 0.into(), changes });
         let receiver = shared.receiver(0);
         (Sender(shared), receiver)
     }
@@ -80,11 +69,9 @@ impl<T: OptionalSend + OptionalSync> WatchSender<Watch, T> for Sender<T> {
         if !modify(&mut value) {
             return false;
         }
-        if self.0.is_news.get().is_none_or(|is_news| is_news(&value)) {
-            self.0.version.fetch_add(1, SeqCst);
-            drop(value);
-            self.0.changes.notify_waiters();
-        }
+        self.0.version.fetch_add(1, SeqCst);
+        drop(value);
+        self.0.changes.notify_waiters();
         true
     }
 
@@ -94,21 +81,6 @@ impl<T: OptionalSend + OptionalSync> WatchSender<Watch, T> for Sender<T> {
 
     fn subscribe(&self) -> Receiver<T> {
         self.0.receiver(self.0.version.load(SeqCst))
-    }
-}
-
-impl<T: 'static> Receiver<T> {
-    /// From now on a value counts as a change, for **all** receivers of the channel, only if its `gist` is not that of the one
-    /// before. Who looks still sees the newest. Once for a channel.
-    pub(crate) fn wake_all_only_for<G: PartialEq + Send + 'static>(&self, gist: fn(&T) -> G) {
-        // Nothing is sent between this look and the rule.
-        let value = self.shared.read();
-        let last = Mutex::new(gist(&value));
-        let is_news = move |value: &T| {
-            let mut last = last.lock().unwrap_or_else(PoisonError::into_inner);
-            std::mem::replace(&mut *last, gist(value)) != *last
-        };
-        assert!(self.shared.is_news.set(Box::new(is_news)).is_ok(), "a channel has one rule for what is news");
     }
 }
 
@@ -171,7 +143,6 @@ impl<T> Drop for Receiver<T> {
 mod tests {
     use std::time::Duration;
 
-    use futures_util::FutureExt as _;
     use openraft::rt::Watch as _;
     use tokio::task::JoinSet;
 
@@ -201,22 +172,6 @@ mod tests {
             () = tokio::time::sleep(Duration::from_mins(5)) => panic!("both wait"),
             () = asking => {}
         }
-    }
-
-    #[test]
-    fn what_is_no_news_is_seen_and_wakes_nobody() {
-        let (sender, mut receiver) = Watch::channel(10);
-        let mut other = sender.subscribe();
-        receiver.wake_all_only_for(|number| number / 10);
-        for (number, is_news) in [(11, false), (21, true), (29, false), (10, true), (10, false)] {
-            sender.send(number).unwrap();
-            for receiver in [&mut receiver, &mut other] {
-                assert_eq!(receiver.changed().now_or_never().is_some(), is_news, "{number}");
-                assert_eq!(*receiver.borrow_watched(), number);
-            }
-        }
-        drop(sender);
-        assert!(matches!(receiver.changed().now_or_never(), Some(Err(_))));
     }
 
     /// Not all of the suite for runtimes: other parts measure time.

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use base::NodeId;
-use futures_util::FutureExt as _;
 use openraft::raft::VoteRequest;
 use openraft::rt::WatchReceiver as _;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -99,22 +98,4 @@ async fn a_group_that_is_stuck_at_a_far_follower_does_not_cost_the_others_their_
     let stuck = cluster.group(2);
     assert!(timeout(Duration::from_secs(20), stuck.shared.raft.vote(vote)).await.is_err(), "it waits for its disk");
     assert_eq!(other.status().role, role);
-}
-
-#[tokio::test(start_paused = true)]
-async fn appends_and_heartbeats_wake_nobody_who_watches_the_role_of_a_follower() {
-    let mut cluster = Cluster::start(3, config()).await;
-    let (leader, term) = cluster.leader().await;
-    let propose = |seq| cluster.group(leader).propose(proposal(term, seq, put("key", "1")));
-    cluster.applied_everywhere(propose(1).await.unwrap().index).await;
-    let mut watcher = cluster.group(leader % 3 + 1).shared.raft.server_metrics();
-    let heard = watcher.borrow_and_update().last_leader_contact;
-
-    sleep(config().heartbeat_interval * 3).await;
-    cluster.applied_everywhere(propose(2).await.unwrap().index).await;
-    assert_ne!(watcher.borrow_watched().last_leader_contact, heard);
-    assert!(watcher.changed().now_or_never().is_none());
-
-    cluster.crash(leader).await;
-    timeout(PATIENCE, watcher.changed()).await.expect("an election is news").unwrap();
 }
