@@ -9,7 +9,7 @@ per cent. Latencies mean nothing then, and neither does `--rate`. The load of bo
 
 import sys
 
-from loads import in_short_turns, new_nodes, settle
+from loads import in_short_turns, let_leaders_spread, new_nodes
 from turns import OF_SHORT_TURNS, tell
 
 TOLD = OF_SHORT_TURNS | {"MB": lambda report: report["server_resident_bytes"] / 1e6}
@@ -17,7 +17,7 @@ TOLD = OF_SHORT_TURNS | {"MB": lambda report: report["server_resident_bytes"] / 
 
 def run(after: str, before: str, nodes: int, load: list[str]) -> tuple[dict, ...]:
     with new_nodes(after, nodes) as one, new_nodes(before, nodes) as other:
-        settle(nodes)
+        let_leaders_spread(nodes)
         return in_short_turns(after, (one, other), load)
 
 

@@ -20,7 +20,7 @@ from functools import partial
 
 from copies import new_copy
 from large_and_small import FIGURES, SECONDS, large_and_small
-from loads import SETTLING_SECONDS
+from loads import SPREADING_SECONDS
 from ops.troubled import Trouble
 from servers import Cluster
 from turns import tell_rows_of_clusters
@@ -43,7 +43,7 @@ def run(binary: str, row: str, server: str, is_troubled: bool) -> dict:
         trouble = Trouble(pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="perpetuo-disks-"))))
         cluster = stack.enter_context(Cluster(new_copy(server), 3, trouble.environment, ("--shards", "64", "--log-level", "error")))
         asked = types.SimpleNamespace(addresses=cluster.addresses[:2], pids=cluster.pids[:2])
-        time.sleep(SETTLING_SECONDS)
+        time.sleep(SPREADING_SECONDS)
         elected = cluster.terms()
         if is_troubled:
             if row in HANGING:

@@ -11,20 +11,11 @@ import sys
 from functools import partial
 from statistics import median
 
-from loads import WINDOW, bench, on_new_node, on_new_nodes
+from loads import OF_GOALS, WINDOW, bench, on_new_node, on_new_nodes
 from servers import Floor
 from turns import WITH_LOAD, chosen, take_turns, tell
 
 EACH = [*WINDOW, "--verify-max", "0"]
-# The number of nodes, and the load.
-ROWS = {
-    "400 in flight": (1, ["-c", "400"]),
-    "10 activities, 50 in flight": (1, ["-c", "50", "--activities", "10"]),
-    "500 a second": (1, ["-c", "400", "--rate", "500"]),
-    "one at a time": (1, ["-c", "1"]),
-    "3 nodes, 400 in flight": (3, ["-c", "400"]),
-    "3 nodes, one at a time": (3, ["-c", "1"]),
-}
 # Not compared: the floor has none.
 TIMERS = "timers, 4,000 in flight"
 
@@ -38,9 +29,9 @@ def main() -> None:
     if len(sys.argv) < 4:
         sys.exit(__doc__)
     binary, pairs, other = sys.argv[1], int(sys.argv[2]), sys.argv[3]
-    wanted = chosen([*ROWS, TIMERS], sys.argv[4:])
+    wanted = chosen([*OF_GOALS, TIMERS], sys.argv[4:])
     is_floor = os.path.basename(other) == "floor"
-    for name, (nodes, load) in ROWS.items():
+    for name, (nodes, load) in OF_GOALS.items():
         if name in wanted:
             ours, theirs = (partial(on, binary, nodes, [*EACH, *load]) for on in (on_new_nodes, on_floor if is_floor else on_new_nodes))
             runs = take_turns(pairs, ours, partial(theirs, server=other))

@@ -13,12 +13,20 @@ from collections.abc import Iterator
 from copies import new_copy
 from servers import Cluster, DevServer
 
-# A new cluster moves its leaders, which is not what is to be measured.
-SETTLING_SECONDS = 10
+SPREADING_SECONDS = 10
 SECONDS = 10
 WARMUP_SECONDS = 2
 WINDOW = ["--warmup", f"{WARMUP_SECONDS}s", "--duration", f"{SECONDS}s"]
 TURN_SECONDS = 0.15
+# The loads for which there are goals: the number of nodes, and what `bench` is told.
+OF_GOALS = {
+    "400 in flight": (1, ["-c", "400"]),
+    "10 activities, 50 in flight": (1, ["-c", "50", "--activities", "10"]),
+    "500 a second": (1, ["-c", "400", "--rate", "500"]),
+    "one at a time": (1, ["-c", "1"]),
+    "3 nodes, 400 in flight": (3, ["-c", "400"]),
+    "3 nodes, one at a time": (3, ["-c", "1"]),
+}
 
 
 def bench_command(binary: str, servers: DevServer | Cluster, load: list[str]) -> list[str]:
@@ -72,15 +80,16 @@ def on_new_node(binary: str, *loads: list[str], server: str | None = None, optio
 
 
 def new_nodes(server: str, nodes: int, *options: str) -> contextlib.AbstractContextManager[DevServer | Cluster]:
-    """Of a copy of the program. Several have to settle before they are measured."""
+    """Of a copy of the program. Several have to spread their leaders before they are measured."""
     return new_node(new_copy(server), *options) if nodes == 1 else Cluster(new_copy(server), nodes, options=options)
 
 
-def settle(nodes: int) -> None:
-    time.sleep(SETTLING_SECONDS if nodes > 1 else 0)
+def let_leaders_spread(nodes: int) -> None:
+    """A new cluster moves them, which is not what is to be measured."""
+    time.sleep(SPREADING_SECONDS if nodes > 1 else 0)
 
 
 def on_new_nodes(binary: str, nodes: int, load: list[str], server: str | None = None, options: tuple[str, ...] = ()) -> dict:
     with new_nodes(server or binary, nodes, *options) as servers:
-        settle(nodes)
+        let_leaders_spread(nodes)
         return bench(binary, servers, load)

@@ -18,7 +18,7 @@ import time
 from copies import new_copy
 from distant import Distant, in_own_network
 from large_and_small import FIGURES, large_and_small
-from loads import SETTLING_SECONDS
+from loads import SPREADING_SECONDS
 from servers import Cluster
 from turns import tell_rows_of_clusters
 
@@ -39,7 +39,7 @@ def run(binary: str, row: str, server: str, is_troubled: bool) -> dict:
             time.sleep(SETTLING_ROUND_TRIPS * WAYS[row][0] / 1000)
         else:
             cluster = stack.enter_context(Cluster(new_copy(server), options=("--shards", str(SHARDS), "--log-level", "error")))
-        time.sleep(SETTLING_SECONDS)
+        time.sleep(SPREADING_SECONDS)
         elected = cluster.terms()
         if is_troubled and row == "starved":
             for _ in range(HOGS_PER_CORE * len(os.sched_getaffinity(0))):

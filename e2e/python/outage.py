@@ -13,7 +13,7 @@ from types import SimpleNamespace
 
 from aging import exactly
 from copies import new_copy
-from loads import SETTLING_SECONDS, bench, bench_command
+from loads import SPREADING_SECONDS, bench, bench_command
 from processes import cpu_seconds, peak_bytes, settle, written_bytes
 from servers import Cluster
 from turns import take_turns, tell
@@ -77,7 +77,7 @@ def main() -> None:
 
     def on_new() -> dict:
         with Cluster(new_copy(binary), options=options) as cluster:
-            time.sleep(SETTLING_SECONDS)
+            time.sleep(SPREADING_SECONDS)
             return outage(cluster)
 
     with Cluster(new_copy(binary), options=options) as full:

@@ -11,7 +11,7 @@ import subprocess
 import tempfile
 from functools import partial
 
-from loads import bench, bench_command, new_nodes, settle
+from loads import bench, bench_command, let_leaders_spread, new_nodes
 from processes import peak_bytes, written_bytes
 from turns import command_line, take_turns, tell, tell_terms
 
@@ -28,7 +28,7 @@ def run(binary: str, nodes: int, server: str, input_bytes: int) -> dict:
     with contextlib.ExitStack() as stack:
         servers = stack.enter_context(new_nodes(server, nodes, *OPTIONS))
         elections = servers.terms if nodes > 1 else lambda: 0
-        settle(nodes)
+        let_leaders_spread(nodes)
         elected, written = elections(), written_bytes(tempfile.gettempdir())
         with subprocess.Popen(bench_command(binary, servers, OTHERS), stdout=subprocess.PIPE) as others:
             report = bench(binary, servers, [*STARTS, "--input-bytes", str(input_bytes)])

@@ -8,7 +8,7 @@ A poll of `bench` answers its task before it polls again. So by default most of 
 import sys
 from functools import partial
 
-from loads import WINDOW, in_short_turns, new_nodes, settle
+from loads import WINDOW, in_short_turns, let_leaders_spread, new_nodes
 from turns import OF_SHORT_TURNS, chosen, tell
 
 # Nodes, and shards.
@@ -19,7 +19,7 @@ LOAD = ["-c", "400", "--verify-max", "100", *WINDOW]
 def run(binary: str, nodes: int, shards: int) -> tuple[dict, ...]:
     new = partial(new_nodes, binary, nodes, "--shards", str(shards))
     with new() as one, new() as other:
-        settle(nodes)
+        let_leaders_spread(nodes)
         return in_short_turns(binary, (one, other), [*LOAD, "--pollers", "400"], LOAD)
 
 

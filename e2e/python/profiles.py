@@ -14,21 +14,13 @@ import time
 from collections import Counter
 
 import tables
-from loads import SECONDS, WARMUP_SECONDS, WINDOW, bench_command, new_nodes, settle
+from loads import OF_GOALS, SECONDS, WARMUP_SECONDS, WINDOW, bench_command, let_leaders_spread, new_nodes
 from turns import chosen
 
 MANY = ("--shards", "64")
-# Nodes, their options, and the load.
-ROWS = {
-    "400 in flight": (1, (), ["-c", "400"]),
-    "64 shards, 400 in flight": (1, MANY, ["-c", "400"]),
-    "10 activities, 50 in flight": (1, (), ["-c", "50", "--activities", "10"]),
-    "500 a second": (1, (), ["-c", "400", "--rate", "500"]),
-    "one at a time": (1, (), ["-c", "1"]),
-    "3 nodes, 400 in flight": (3, (), ["-c", "400"]),
-    "64 shards, 3 nodes, 400 in flight": (3, MANY, ["-c", "400"]),
-    "3 nodes, one at a time": (3, (), ["-c", "1"]),
-}
+# Nodes, the load, and the options of the nodes.
+ROWS = {name: (*row, ()) for name, row in OF_GOALS.items()}
+ROWS |= {f"64 shards, {name}": (*row, MANY) for name, row in OF_GOALS.items() if name.endswith("400 in flight")}
 # By how the name of a function begins.
 AREAS = {
     "sockets": r"__\w+_sys_(sendto|sendmsg|recvfrom|writev|epoll_)",
@@ -57,9 +49,9 @@ def area_of(stack: list[str]) -> str:
     return next(areas, KERNEL if in_kernel else RUNTIME)
 
 
-def samples(binary: str, nodes: int, options: tuple[str, ...], load: list[str]) -> Counter:
+def samples(binary: str, nodes: int, load: list[str], options: tuple[str, ...]) -> Counter:
     with new_nodes(binary, nodes, *options) as servers, tempfile.TemporaryDirectory() as folder:
-        settle(nodes)
+        let_leaders_spread(nodes)
         data, pids = f"{folder}/perf.data", ",".join(map(str, servers.pids))
         with subprocess.Popen(bench_command(binary, servers, [*load, *WINDOW, "--verify-max", "0"]), stdout=subprocess.DEVNULL) as client:
             time.sleep(WARMUP_SECONDS)

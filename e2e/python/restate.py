@@ -6,10 +6,9 @@ import os
 import pathlib
 import subprocess
 import tempfile
-import time
 import urllib.request
 
-from loads import SETTLING_SECONDS
+from loads import let_leaders_spread
 from servers import free_port, wait_for_port
 
 # The goals in `docs/benchmarks.md` are set beside this one.
@@ -40,7 +39,7 @@ class Restate:
                 wait_for_port(ingress, server)
                 wait_for_port(admin, server)
                 urllib.request.urlopen(f"{url(admin)}/health", timeout=60).read()
-            time.sleep(SETTLING_SECONDS if nodes > 1 else 0)
+            let_leaders_spread(nodes)
             pids = ",".join(str(server.pid) for server in servers)
             numbers = [str(number) for number in (in_flight, steps, seconds, rate) if number is not None]
             command = [self.load, ",".join(map(url, ingresses)), url(admins[0]), pids, *numbers]

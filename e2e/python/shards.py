@@ -5,10 +5,12 @@
 With BEFORE, both builds have 64 shards. All on new nodes; in short turns, unless a rate or the latency counts.
 """
 
+import contextlib
 import sys
+from collections.abc import Iterator
 from functools import partial
 
-from loads import WINDOW, bench, in_short_turns, new_nodes, on_new_nodes, settle
+from loads import WINDOW, bench, in_short_turns, let_leaders_spread, new_nodes, on_new_nodes
 from turns import FIGURES, OF_SHORT_TURNS, chosen, compare, take_turns, tell
 
 MANY = ("--shards", "64")
@@ -27,20 +29,28 @@ TOLD = OF_SHORT_TURNS | {
 }
 
 
-def run(binary: str, before: str | None, nodes: int, in_flight: int, is_reading: bool = False) -> tuple[dict, ...]:
+@contextlib.contextmanager
+def both_sides(binary: str, before: str | None, nodes: int) -> Iterator[tuple]:
     with new_nodes(binary, nodes, *MANY) as one, new_nodes(before or binary, nodes, *(MANY if before else ())) as other:
-        settle(nodes)
-        load = ["--verify-max", "100"]
-        if is_reading:
-            for servers in (one, other):
-                bench(binary, servers, ["--name", "read", "--count", STORED, "-c", "50", "--warmup", "0s", *load])
-            load = ["--name", "read", "--workflows", STORED, "--scenario", "histories"]
-        return in_short_turns(binary, (one, other), ["-c", str(in_flight), *load, *WINDOW])
+        let_leaders_spread(nodes)
+        yield one, other
+
+
+def run(binary: str, before: str | None, nodes: int, in_flight: int) -> tuple[dict, ...]:
+    with both_sides(binary, before, nodes) as sides:
+        return in_short_turns(binary, sides, ["-c", str(in_flight), "--verify-max", "100", *WINDOW])
+
+
+def run_reads(binary: str, before: str | None, in_flight: int) -> tuple[dict, ...]:
+    with both_sides(binary, before, 3) as sides:
+        for servers in sides:
+            bench(binary, servers, ["--name", "read", "--count", STORED, "-c", "50", "--warmup", "0s", "--verify-max", "100"])
+        return in_short_turns(binary, sides, ["-c", str(in_flight), "--name", "read", "--workflows", STORED, "--scenario", "histories", *WINDOW])
 
 
 def run_light(binary: str, rows: list[str], server: str, options: tuple[str, ...]) -> dict[str, dict]:
     with new_nodes(server, 3, *options) as cluster:
-        settle(3)
+        let_leaders_spread(3)
         return {row: bench(binary, cluster, [*LIGHT[row], "--verify-max", "100", *WINDOW]) for row in rows}
 
 
@@ -53,7 +63,7 @@ def main() -> None:
     for row in (row for row in wanted if row in ROWS):
         tell([run(binary, before, *ROWS[row]) for _ in range(int(pairs))], row, name, TOLD)
     for row in (row for row in wanted if row in READS):
-        tell([run(binary, before, 3, READS[row], is_reading=True) for _ in range(int(pairs))], row, name, OF_SHORT_TURNS)
+        tell([run_reads(binary, before, READS[row]) for _ in range(int(pairs))], row, name, OF_SHORT_TURNS)
     if MODERATE in wanted:
         moderate = partial(on_new_nodes, binary, 1, ["-c", "400", "--rate", "500", "--verify-max", "100", *WINDOW])
         compare(int(pairs), MODERATE, partial(moderate, binary, MANY), name, partial(moderate, before or binary, MANY if before else ()))

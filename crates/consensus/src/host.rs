@@ -507,6 +507,7 @@ impl Inner {
             // Until its `Candidacy` says so.
             enable_elect: false,
             enable_pre_vote: Some(true),
+            // Or each read would go to Raft's task and back. See `Group::prove_leadership`.
             enable_local_lease_read: Some(true),
             // Or a leader that restarts would campaign at once, without asking whether another one leads.
             enable_leader_restore: Some(false),

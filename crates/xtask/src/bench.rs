@@ -99,6 +99,9 @@ pub(crate) fn chosen(named: &[Part], is_all: bool) -> &[Part] {
 }
 
 pub(crate) fn bench(parts: &[Part], pairs: u32, binary: Option<PathBuf>) -> Result<()> {
+    if parts.iter().any(|part| matches!(part, Part::Origin)) {
+        version::check_commit(ORIGIN).context("the part `origin` cannot be run; name the parts that you want")?;
+    }
     let binary = binary.map_or_else(shell::release_binary, Ok)?;
     let binary = fs::canonicalize(&binary).with_context(|| format!("there is no {}", binary.display()))?;
     // The origin is built into the same directory, where it would take the place of a `release` build.

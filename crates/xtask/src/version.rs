@@ -4,12 +4,21 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 
 use crate::shell;
 
 pub(crate) fn of_this_tree(is_debug: bool) -> Result<PathBuf> {
     copy(&build(&shell::root(), is_debug)?, "this")
+}
+
+/// For who needs it only much later.
+pub(crate) fn check_commit(commit: &str) -> Result<()> {
+    let mut git = Command::new("git");
+    let found = git.args(["cat-file", "-e", &format!("{commit}^{{commit}}")]).current_dir(shell::root()).output();
+    let is_there = found.is_ok_and(|found| found.status.success());
+    ensure!(is_there, "this clone lacks the commit {commit}; `git fetch --unshallow` gets the whole history");
+    Ok(())
 }
 
 /// Builds the commit in a worktree of its own. Its dependencies are shared.

@@ -6,7 +6,6 @@ ORIGIN is where the UI is, whoever serves it; GRPC_ADDRESS the server behind it.
 """
 
 import argparse
-import asyncio
 import logging
 import pathlib
 import sys
