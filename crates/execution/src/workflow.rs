@@ -65,6 +65,7 @@ pub fn decide(state: &State, command: Command, now: Timestamp, limits: &Limits) 
         Command::StartWorkflowTask(command) => held::start(&mut step, &command),
         Command::AdoptWorkflowTask(command) => held::adopt(&mut step, *command),
         Command::KeepWorkflowTask => held::keep(&mut step),
+        Command::PreviewWorkflowTask => held::preview(&mut step),
         // Done above.
         Command::ReleaseBuffered => Reply::Empty,
         Command::CompleteWorkflowTask(command) => completion::complete(&mut step, state, *command)?,

@@ -37,17 +37,20 @@ use proptest::prelude::*;
 use proptest::sample::select;
 use proptest::strategy::Union;
 use proptest::test_runner::{Config, RngSeed, TestRunner};
-use temporalio_protos::temporal::api::enums::v1::{EventType, PendingActivityState, WorkflowExecutionStatus as Status};
+use temporalio_protos::temporal::api::enums::v1::{
+    EventType, PendingActivityState, TaskQueueKind, WorkflowExecutionStatus as Status,
+};
 use temporalio_protos::temporal::api::history::v1::HistoryEvent;
 use temporalio_protos::temporal::api::history::v1::history_event::Attributes;
+use temporalio_protos::temporal::api::taskqueue::v1::TaskQueue;
 use temporalio_protos::temporal::api::workflow::v1::PendingActivityInfo;
 
 use runner::Runner;
 use script::Call;
 use world::World;
 
-/// Enough of them in CI; raise it with `PROPTEST_CASES` for a deep run.
-const CASES: u32 = 1500;
+/// Of 1,500, half of all samples lack some event. Raise it with `PROPTEST_CASES` for a deep run.
+const CASES: u32 = 5000;
 const STEPS_MAX: usize = 60;
 /// A run that wants to be woken more often than this in one wait is spinning.
 const WAKE_UPS_MAX: usize = 5000;
@@ -185,7 +188,7 @@ impl Life {
         let default = execution::Limits::default();
         let is_limited = world.limits.history_events_max != default.history_events_max
             || world.limits.history_size_bytes_max != default.history_size_bytes_max;
-        if at <= 1 || at >= world.state.next_event_id() || is_limited {
+        if at <= 1 || at >= world.state.next_event_id() || is_limited || cuts_an_activity(&world.history, at) {
             return;
         }
         let signals = |world: &World| {
@@ -469,7 +472,26 @@ fn anonymous(event: &HistoryEvent) -> HistoryEvent {
     if let Some(Attributes::WorkflowTaskStartedEventAttributes(started)) = &mut event.attributes {
         started.identity.clear();
     }
+    // A speculative task is written with the queue of that moment, as at the incumbent: the run may be sticky no more.
+    if let Some(Attributes::WorkflowTaskScheduledEventAttributes(scheduled)) = &mut event.attributes
+        && let Some(queue) = scheduled.task_queue.as_mut().filter(|queue| queue.kind() == TaskQueueKind::Sticky)
+    {
+        let name = std::mem::take(&mut queue.normal_name);
+        *queue = TaskQueue { name, kind: TaskQueueKind::Normal.into(), ..TaskQueue::default() };
+    }
     event
+}
+
+/// The start and the end of an activity are of one batch, in which the shard refuses a fork.
+fn cuts_an_activity(history: &[HistoryEvent], fork: i64) -> bool {
+    let start_of = |event: &HistoryEvent| match event.attributes.as_ref()? {
+        Attributes::ActivityTaskCompletedEventAttributes(end) => Some(end.started_event_id),
+        Attributes::ActivityTaskFailedEventAttributes(end) => Some(end.started_event_id),
+        Attributes::ActivityTaskTimedOutEventAttributes(end) => Some(end.started_event_id),
+        Attributes::ActivityTaskCanceledEventAttributes(end) => Some(end.started_event_id),
+        _ => None,
+    };
+    history.iter().filter(|event| event.event_id >= fork).filter_map(start_of).any(|start| (1..fork).contains(&start))
 }
 
 /// Events that the lives of one run of this test must show.
@@ -575,6 +597,7 @@ fn step() -> impl Strategy<Value = String> {
         weighted(10, &["wait 0s", "wait 100ms", "wait 1s", "wait 2s", "wait 5s", "wait 10s", "wait 70s"]),
         weighted(3, &["oversleep 1s", "oversleep 20s", "oversleep 10m", "fire"]),
         weighted(3, &["crash"]),
+        weighted(3, &["preview"]),
         weighted(3, &["fail-activity a non-retryable", "fail-activity b non-retryable"]),
         weighted(1, &["pause", "pause request=p"]),
         weighted(4, &["unpause"]),

@@ -140,6 +140,7 @@ impl Call {
             trace: self.about.trace.clone(),
             request: Some(request),
             written_events_only: self.client.written_events_only,
+            written_tasks_only: self.client.written_tasks_only,
             at_once: patience == Patience::None,
             ..HistoryRequest::default()
         });

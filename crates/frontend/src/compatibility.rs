@@ -254,6 +254,8 @@ pub fn document() -> String {
          `limits.in-flight-size`; so does a shorter one that takes 1 MiB more when it is decoded. SDKs repeat it.\n\
          Of two calls that are under way at once, a small one may pass a large one. Pages\n\
          end by their bytes, too, and then have fewer entries than were asked for: of histories at 2 MiB, of lists at 8 MiB.\n\n\
+         SDKs that are built on sdk-core are not shown speculative and transient workflow tasks when they read a history, and an update\n\
+         that a worker may have overlooked is sent again ([why](rfd/0046-previews.md)).\n\n\
          These bounds are ours, too ([why](rfd/0037-what-one-request-can-do.md)). Beyond them the answer is `INVALID_ARGUMENT`, but for the last:\n\n\
          | what | at most |\n|---|---|\n\
          | a query for executions, schedules or workers | 200,000 words, values and signs; nested 100 deep |\n\

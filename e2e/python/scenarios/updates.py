@@ -1,14 +1,18 @@
 """Updates: accepted, rejected, waited for, repeated, with start, and on workflows that close or continue."""
 
 import asyncio
+import contextlib
+import secrets
 from collections import Counter
 from collections.abc import Awaitable, Callable
 from typing import Any
 
 from temporalio import activity, workflow
+from temporalio.api.enums.v1 import PendingWorkflowTaskState
 from temporalio.client import (
     Client,
     WithStartWorkflowOperation,
+    WorkflowHandle,
     WorkflowUpdateFailedError,
     WorkflowUpdateStage,
 )
@@ -381,12 +385,14 @@ async def update_handler_set_while_running(env: Env) -> None:
 
 # More than a page of a history, which is 256 events and, of signals, more bytes than this.
 MANY_SIGNALS = 300
-FIRST_PAGE_BYTES = 8 * 1024
+LARGE_BYTES = 8 * 1024
+# A worker has no more polls out than room for runs.
+CACHED = 6
 
 
 class Between:
-    """Stands between a worker and its server. Once armed, it lets the first page of a history through and holds back what
-    the worker sends after it, the request for the next page, until something is done."""
+    """Stands between a worker and its server. Once armed, it lets the next large thing through, such as a page of a history,
+    and holds back what follows in both ways, such as the request for the next page, until something is done."""
 
     def __init__(self, target: str, deed: Callable[[], Awaitable[None]]) -> None:
         self.target = target
@@ -427,9 +433,10 @@ class Between:
 
     async def down(self, source: asyncio.StreamReader, sink: asyncio.StreamWriter) -> None:
         while data := await source.read(65536):
+            await self.may_send.wait()
             if self.armed:
                 self.bytes += len(data)
-                if self.bytes >= FIRST_PAGE_BYTES:
+                if self.bytes >= LARGE_BYTES:
                     self.armed = False
                     self.may_send.clear()
                     self.doing = asyncio.create_task(self.do())
@@ -469,6 +476,10 @@ class Counted:
     def counted(self) -> int:
         return self.seen
 
+    @workflow.query
+    def peek(self, _ballast: str) -> int:
+        return self.seen
+
 
 @scenario
 async def update_of_a_long_workflow_with_a_signal_between_two_pages(env: Env) -> None:
@@ -500,3 +511,70 @@ async def update_of_a_long_workflow_with_a_signal_between_two_pages(env: Env) ->
         after = Counter(kinds(await env.history(handle)))
         for name in ("WorkflowTaskFailed", "WorkflowTaskTimedOut"):
             assert after[name] == before[name], after
+
+
+async def update_during_a_read(env: Env, then: Callable[[WorkflowHandle], Awaitable[None]]) -> tuple[int, int]:
+    """A worker that has forgotten the run gets a query. Before it has read the history for that, the task of an update is
+    started, and `then` is done. Returns how many signals the update saw, and the run in the end. RFD 46."""
+    handle = await env.start(Counted.run)
+    updates: list[asyncio.Task] = []
+
+    async def is_started() -> bool:
+        task = (await handle.describe()).raw_description.pending_workflow_task
+        return task.state == PendingWorkflowTaskState.PENDING_WORKFLOW_TASK_STATE_STARTED
+
+    async def update() -> None:
+        updates.append(asyncio.create_task(handle.execute_update(Counted.counted)))
+        # A worker that has no poll out cannot get the task while it is held. Then there is no race, which must end well too.
+        with contextlib.suppress(AssertionError):
+            await eventually(is_started, seconds=3)
+        await then(handle)
+
+    async with Between(env.worker_client.service_client.config.target_host, update) as between:
+        client = await Client.connect(between.address)
+        async with env.worker([Counted], client=client, max_cached_workflows=CACHED):
+            await env.until(handle, "WorkflowTaskCompleted")
+            others = [await env.start(Counted.run, suffix=str(number)) for number in range(CACHED)]
+            for other in others:
+                await env.until(other, "WorkflowTaskCompleted")
+            between.armed = True
+            await handle.query(Counted.peek, secrets.token_hex(2 * LARGE_BYTES))
+            await between.doing
+            told = await updates[0]
+            for one in [*others, handle]:
+                await one.signal(Counted.close)
+                total = await one.result()
+    return told, total
+
+
+@scenario
+async def update_while_a_worker_reads_the_history_for_a_query(env: Env) -> None:
+    assert await update_during_a_read(env, lambda _: asyncio.sleep(0)) == (0, 0)
+
+
+@scenario
+async def update_whose_written_task_is_previewed_by_a_query(env: Env) -> None:
+    told, total = await update_during_a_read(env, lambda handle: handle.signal(Counted.count))
+    # It comes after the signal if the worker has overlooked it at first.
+    assert told in (0, 1) and total == 1
+
+
+@scenario
+async def update_whose_speculative_task_is_not_shown_to_this_sdk(env: Env) -> None:
+    handle = await env.start(Counted.run)
+    async with env.worker([Counted], max_cached_workflows=0):
+        await env.until(handle, "WorkflowTaskCompleted")
+    before = kinds(await env.history(handle))
+    update = asyncio.create_task(handle.execute_update(Counted.counted))
+
+    async def has_task() -> bool:
+        return (await handle.describe()).raw_description.HasField("pending_workflow_task")
+
+    await eventually(has_task)
+    # One that nobody takes is written after some seconds, along with its end.
+    added = kinds(await env.history(handle))[len(before) :]
+    assert not added or "WorkflowTaskTimedOut" in added or not env.calm, added
+    async with env.worker([Counted]):
+        assert await update == 0
+        await handle.signal(Counted.close)
+        await handle.result()

@@ -186,6 +186,8 @@ pub enum Command {
     AdoptWorkflowTask(Box<AdoptWorkflowTask>),
     /// Another leader follows, on purpose: what a worker holds is written down.
     KeepWorkflowTask,
+    /// A reader is going to be shown the start of the task that a worker holds.
+    PreviewWorkflowTask,
     /// Somebody is going to look at the run: only what the leader before held back is written, see
     /// [`crate::workflow::State::hides_events`].
     ReleaseBuffered,

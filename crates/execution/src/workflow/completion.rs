@@ -79,7 +79,7 @@ pub(crate) fn complete(step: &mut Step<'_>, before: &State, command: CompleteWor
         return refuse(step, before, &request, fail);
     }
     if !request.force_create_new_workflow_task && step.state.is_running() {
-        tasks::update::reject_unanswered(step);
+        tasks::update::settle_unanswered(step);
     }
     let reset_history_event_id = if leaves_no_trace { step.state.core.last_completed_task_started_event_id } else { 0 };
     let activity_tasks = start_eagerly(step, &eager, &request.identity, &fresh);

@@ -110,7 +110,30 @@ pub struct Admitted {
     pub(crate) request: Option<Arc<update::Request>>,
     pub(crate) request_bytes: usize,
     pub(crate) admitted_event_id: i64,
-    pub(crate) sent: bool,
+    pub(crate) delivery: Delivery,
+    /// How often it was sent anew because its task had been previewed.
+    pub(crate) resends: u8,
+}
+
+/// Whether a worker has got an admitted update.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Delivery {
+    Unsent,
+    Sent,
+    /// Sent, with a task whose start a reader has seen: the worker may overlook it.
+    Previewed,
+}
+
+impl Admitted {
+    /// One that no task has carried yet.
+    pub(crate) fn new(id: Arc<str>, request: Option<Arc<update::Request>>, admitted_event_id: i64) -> Self {
+        let request_bytes = request.as_deref().map_or(0, prost::Message::encoded_len);
+        Self { id, request, request_bytes, admitted_event_id, delivery: Delivery::Unsent, resends: 0 }
+    }
+
+    pub(crate) fn is_sent(&self) -> bool {
+        self.delivery != Delivery::Unsent
+    }
 }
 
 /// A workflow task that a worker holds. Soft state, unless it is kept.
@@ -382,8 +405,8 @@ impl State {
         state.speculative = None;
         state.speculations = 0;
         let by_event = state.admitted.iter().filter(|update| update.admitted_event_id != 0);
-        state.admitted =
-            Arc::new(by_event.map(|update| Arc::new(Admitted { sent: false, ..(**update).clone() })).collect());
+        let as_read = by_event.map(|update| Admitted::new(Arc::clone(&update.id), None, update.admitted_event_id));
+        state.admitted = Arc::new(as_read.map(Arc::new).collect());
         state
     }
 

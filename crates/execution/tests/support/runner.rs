@@ -188,6 +188,7 @@ impl Runner {
                 worker_version: None,
             })),
             "keep" => Command::KeepWorkflowTask,
+            "preview" => Command::PreviewWorkflowTask,
             "complete" => Command::CompleteWorkflowTask(Box::new(requests::complete_task(
                 self.workflow_token(call),
                 self.fresh(),
@@ -562,6 +563,7 @@ fn soft_change(soft: &Soft) -> String {
             format!("soft UpdateRefused {id} {}", refused(rejection).trim_end())
         }
         Soft::UpdateEnded { id, end: UpdateEnd::Lost } => format!("soft UpdateLost {id}"),
+        Soft::UpdateOverlooked { id } => format!("soft UpdateOverlooked {id}"),
         soft => format!("soft {}", variant(&format!("{soft:?}"))),
     }
 }

@@ -6,11 +6,14 @@
 //! | waits for new events | waits | page and a token, always | pages, no token at the end |
 //! | wants the close event | empty, no token | | the last event |
 //! | waits for the close event | waits | waits | the last event |
+//!
+//! A plain read may write: a start that it shows is kept first. Not everybody is shown all of those events, see [`Caller`].
 
 use api::internal::HistoryPageToken;
 use bytes::Bytes;
+use execution::workflow::Command;
 use prost::Message;
-use temporalio_protos::temporal::api::enums::v1::HistoryEventFilterType;
+use temporalio_protos::temporal::api::enums::v1::{EventType, HistoryEventFilterType};
 use temporalio_protos::temporal::api::history::v1::HistoryEvent;
 use temporalio_protos::temporal::api::workflowservice::v1::{
     GetWorkflowExecutionHistoryRequest, GetWorkflowExecutionHistoryResponse, GetWorkflowExecutionHistoryReverseRequest,
@@ -54,7 +57,7 @@ impl Leader {
                 (true, false) => self.answer_page(Page::default(), None),
             };
         }
-        let mut view = token.unwrap_or_else(|| self.view(caller, request, &run, next));
+        let mut view = token.map_or_else(|| self.view(caller, request, &run, next), Ok)?;
         if view.first_event_id < 1 || view.first_event_id > view.next_event_id || view.next_event_id > next {
             return Err(error::invalid_page_token().into());
         }
@@ -69,20 +72,24 @@ impl Leader {
 
     /// What a reader that comes without a token is going to read.
     fn view(
-        &self,
+        &mut self,
         caller: &Caller,
         request: &GetWorkflowExecutionHistoryRequest,
         run: &RunKey,
         next: i64,
-    ) -> HistoryPageToken {
+    ) -> Result<HistoryPageToken, Fault> {
         let mut view = HistoryPageToken::at(run, 1, next);
         if !request.wait_new_event && !caller.written_events_only {
             let tail = self.state(run).unwritten_tail();
-            if follows(&tail, next) {
+            let is_task_unwritten = tail.iter().any(|event| event.event_type() == EventType::WorkflowTaskScheduled);
+            if follows(&tail, next) && !(is_task_unwritten && caller.written_tasks_only) {
                 view.unwritten = tail;
             }
         }
-        view
+        if !view.unwritten.is_empty() {
+            self.command(run, Command::PreviewWorkflowTask)?;
+        }
+        Ok(view)
     }
 
     fn answer_events(

@@ -98,6 +98,25 @@ fn what_a_lost_task_held_back_is_shown_to_the_next_reader() {
     });
 }
 
+/// A worker that has read it for a query would skip the signal if that got its id.
+#[test]
+fn a_start_that_a_reader_has_seen_is_there_in_the_next_life() {
+    let world = World::new();
+    let (task, seen) = world.live(async |life| {
+        life.client.start("w").await;
+        (life.client.poll_workflow(QUEUE).await, life.client.events_of_run("w", "").await)
+    });
+    assert_eq!(seen.last().unwrap().event_type(), E::WorkflowTaskStarted);
+    world.live(async |life| {
+        life.client.signal("w", "meanwhile").await.unwrap();
+        assert_eq!(life.client.events_of_run("w", "").await, seen);
+        life.client.complete(&task, vec![]).await.unwrap();
+        let events = life.client.events_of_run("w", "").await;
+        assert_eq!(events[..seen.len()], seen);
+        assert_eq!(events[seen.len() + 1].event_type(), E::WorkflowExecutionSignaled);
+    });
+}
+
 #[test]
 fn a_task_that_takes_long_is_completed_in_the_next_life() {
     let world = World::new();

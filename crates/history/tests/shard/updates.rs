@@ -129,6 +129,24 @@ fn a_rejected_update_leaves_no_trace() {
 }
 
 #[test]
+fn a_worker_that_has_read_the_start_of_its_task_gets_the_update_again() {
+    World::new().live(async |life| {
+        let client = &life.client;
+        idle(client).await;
+        let worker = async {
+            let task = client.poll_workflow(QUEUE).await;
+            client.history("w").await;
+            answer(client, &task, vec![]).await;
+            let again = client.poll_workflow(QUEUE).await;
+            assert_eq!(again.messages, task.messages);
+            answer(client, &again, vec![accept("u"), respond("u")]).await;
+        };
+        let asker = async { assert_eq!(ask(client, "u", Stage::Completed).await.unwrap().outcome, Some(success())) };
+        tokio::join!(asker, worker);
+    });
+}
+
+#[test]
 fn every_waiter_gets_what_it_waits_for() {
     World::new().live(async |life| {
         let client = &life.client;

@@ -10,6 +10,7 @@
 //! | the leader is lost | asked again | asked again | stays |
 //! | the task's completion is refused | asked again | WorkflowNotReady | stays |
 //! | the task fails or times out otherwise | stays | sent again | stays |
+//! | the task completes without a word of it | stays | rejected; sent again if the task was previewed | stays |
 //! | the run is closed | NotFound | NotFound | the outcome is a failure |
 //! | another run follows | ResourceExhausted | ResourceExhausted | the outcome is a failure |
 //!

@@ -166,7 +166,7 @@ fn decode(any: &Any) -> Result<Option<Body>, String> {
 fn unexpected(turn: &Turn<'_, '_>, id: &str, message: &str) -> Fail {
     let row = turn.step.state.updates.get(id).copied().unwrap_or_default();
     let update = find(&turn.step.state, id);
-    let state = state_name(&row, update.is_some_and(|update| update.sent), turn.completed_event_id);
+    let state = state_name(&row, update.is_some_and(|update| update.is_sent()), turn.completed_event_id);
     let text = format!(
         "invalid state transition attempted for Update {id}: received *update.{message} message while in state {state}"
     );

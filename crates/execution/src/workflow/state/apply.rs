@@ -12,8 +12,8 @@ use temporalio_protos::temporal::api::history::v1::{HistoryEvent, WorkflowTaskSc
 use crate::policy::duration;
 use crate::stored;
 use crate::workflow::state::{
-    Change, Note, Soft, State, activities, attached, callback, held, options, outgoing, pause, properties, reset,
-    reset_point, timers, updates,
+    Change, Delivery, Note, Soft, State, activities, attached, callback, held, options, outgoing, pause, properties,
+    reset, reset_point, timers, updates,
 };
 
 /// Total: every change that `decide` ever returned can be applied.
@@ -252,7 +252,9 @@ fn apply_soft(state: &mut State, soft: &Soft) {
             state.started = None;
         }
         Soft::UpdateAdmitted(admitted) => Arc::make_mut(&mut state.admitted).push(Arc::clone(admitted)),
-        Soft::UpdatesSent => updates::sent(state),
+        Soft::UpdatesSent => updates::advance(state, Delivery::Unsent, Delivery::Sent),
+        Soft::UpdatesPreviewed => updates::advance(state, Delivery::Sent, Delivery::Previewed),
+        Soft::UpdateOverlooked { id } => updates::overlooked(state, id),
         Soft::UpdateEnded { id, .. } => updates::forget(state, id),
     }
 }

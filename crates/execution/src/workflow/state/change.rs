@@ -163,6 +163,12 @@ pub enum Soft {
     UpdateAdmitted(Arc<Admitted>),
     /// All admitted updates are with the worker that holds the workflow task.
     UpdatesSent,
+    /// A reader has seen the start of the task that carried them.
+    UpdatesPreviewed,
+    /// The worker has said nothing of a previewed update: the next task carries it again.
+    UpdateOverlooked {
+        id: String,
+    },
     UpdateEnded {
         id: String,
         end: UpdateEnd,

@@ -8,7 +8,7 @@ use temporalio_protos::temporal::api::history::v1::WorkflowExecutionUpdateAccept
 use temporalio_protos::temporal::api::history::v1::history_event::Attributes;
 
 use crate::stored;
-use crate::workflow::state::{Admitted, State, attached};
+use crate::workflow::state::{Admitted, Delivery, State, attached};
 
 /// How far an update is.
 #[derive(Clone, PartialEq, Debug)]
@@ -76,8 +76,7 @@ pub(crate) fn request_id(accepted: &WorkflowExecutionUpdateAcceptedEventAttribut
 pub(crate) fn put(state: &mut State, id: &str, row: stored::Update) {
     let id: Arc<str> = id.into();
     if row.accepted_event_id == 0 {
-        let admitted_event_id = row.admitted_event_id;
-        let update = Admitted { id: Arc::clone(&id), request: None, request_bytes: 0, admitted_event_id, sent: false };
+        let update = Admitted::new(Arc::clone(&id), None, row.admitted_event_id);
         Arc::make_mut(&mut state.admitted).push(Arc::new(update));
     } else if row.completed_event_id == 0 {
         state.open_updates.insert_mut(Arc::clone(&id));
@@ -95,11 +94,19 @@ pub(crate) fn order_admitted(state: &mut State) {
     Arc::make_mut(&mut state.admitted).sort_by_key(|update| update.admitted_event_id);
 }
 
-pub(crate) fn sent(state: &mut State) {
-    for update in Arc::make_mut(&mut state.admitted) {
-        if !update.sent {
-            Arc::make_mut(update).sent = true;
-        }
+/// All that are at `from` get to `to`.
+pub(crate) fn advance(state: &mut State, from: Delivery, to: Delivery) {
+    for update in Arc::make_mut(&mut state.admitted).iter_mut().filter(|update| update.delivery == from) {
+        Arc::make_mut(update).delivery = to;
+    }
+}
+
+/// It waits for a task again.
+pub(crate) fn overlooked(state: &mut State, id: &str) {
+    if let Some(update) = Arc::make_mut(&mut state.admitted).iter_mut().find(|update| &*update.id == id) {
+        let update = Arc::make_mut(update);
+        update.delivery = Delivery::Unsent;
+        update.resends += 1;
     }
 }
 

@@ -10,15 +10,17 @@ use temporalio_protos::temporal::api::protocol::v1 as protocol;
 use temporalio_protos::temporal::api::update::v1::Request;
 
 use crate::Rejection;
-use crate::workflow::state::{Admitted, Note, Soft, State, UpdateEnd, updates};
+use crate::workflow::state::{Admitted, Delivery, Note, Soft, State, UpdateEnd, updates};
 use crate::workflow::step::Step;
 use crate::workflow::tasks::workflow_task::held::Resend;
 
 const TYPE_URL_PREFIX: &str = "type.googleapis.com/";
+/// Or a worker that does not know of updates would be asked for as long as somebody keeps reading the history.
+const RESENDS_MAX: u8 = 3;
 
 /// The updates that a task carries.
 pub(crate) fn messages(state: &State, started_event_id: i64, resend: Resend) -> Vec<protocol::Message> {
-    let sent_now = state.admitted.iter().filter(|update| resend == Resend::Yes || !update.sent);
+    let sent_now = state.admitted.iter().filter(|update| resend == Resend::Yes || !update.is_sent());
     let with_request = sent_now.filter_map(|update| Some((update, update.request.as_ref()?)));
     with_request
         .map(|(update, request)| protocol::Message {
@@ -41,17 +43,28 @@ pub(crate) fn note_sent(step: &mut Step<'_>) {
     }
 }
 
+/// A reader is shown the start of the task that is held.
+pub(crate) fn note_previewed(step: &mut Step<'_>) {
+    if step.state.admitted.iter().any(|update| update.delivery == Delivery::Sent) {
+        step.soft(Soft::UpdatesPreviewed);
+    }
+}
+
 /// Updates came that no task has carried yet.
 pub(crate) fn has_unsent(state: &State) -> bool {
-    state.admitted.iter().any(|update| !update.sent)
+    state.admitted.iter().any(|update| !update.is_sent())
 }
 
 /// A worker must answer the updates that its task carried. One that does not know of updates
-/// would be asked for ever.
-pub(crate) fn reject_unanswered(step: &mut Step<'_>) {
-    let sent: Vec<_> = step.state.admitted.iter().filter(|update| update.sent).cloned().collect();
+/// would be asked for ever. One that may have overlooked them is asked again.
+pub(crate) fn settle_unanswered(step: &mut Step<'_>) {
+    let sent: Vec<_> = step.state.admitted.iter().filter(|update| update.is_sent()).cloned().collect();
     for update in sent {
-        reject(step, &update, unprocessed());
+        if update.delivery == Delivery::Previewed && update.resends < RESENDS_MAX {
+            step.soft(Soft::UpdateOverlooked { id: update.id.to_string() });
+        } else {
+            reject(step, &update, unprocessed());
+        }
     }
 }
 
@@ -65,7 +78,7 @@ pub(crate) fn lose_all(step: &mut Step<'_>) {
 
 pub(crate) fn abort_for_failed_task(step: &mut Step<'_>) {
     for update in step.state.admitted.iter().cloned().collect::<Vec<_>>() {
-        let end = if update.sent {
+        let end = if update.is_sent() {
             UpdateEnd::Refused(Rejection::WorkflowNotReady(
                 "Unable to perform workflow execution update due to unexpected workflow task failure.".into(),
             ))
@@ -77,10 +90,7 @@ pub(crate) fn abort_for_failed_task(step: &mut Step<'_>) {
 }
 
 pub(crate) fn remember(step: &mut Step<'_>, id: Arc<str>, request: Option<Request>) {
-    let request = request.map(Arc::new);
-    let request_bytes = request.as_deref().map_or(0, prost::Message::encoded_len);
-    let admitted = Admitted { id, request, request_bytes, admitted_event_id: 0, sent: false };
-    step.soft(Soft::UpdateAdmitted(Arc::new(admitted)));
+    step.soft(Soft::UpdateAdmitted(Arc::new(Admitted::new(id, request.map(Arc::new), 0))));
 }
 
 pub(crate) fn reject(step: &mut Step<'_>, update: &Admitted, failure: Failure) {

@@ -3,7 +3,8 @@
 //! Nothing is written when a worker takes the task. What will be written, and what the
 //! worker and a reader of the history are shown until then, is made up here. A worker that
 //! holds the task for long, because local activities run in it, has more to lose by a change
-//! of leader than the time to compute commands again: then the start is kept in a note.
+//! of leader than the time to compute commands again: then the start is kept in a note. So
+//! it is before a reader sees it.
 
 use std::sync::Arc;
 
@@ -179,6 +180,15 @@ pub(crate) fn keep(step: &mut Step<'_>) -> Reply {
         step.note(Note::StartKept(started));
     }
     Reply::Empty
+}
+
+/// The reader may be the worker itself, which replays the run for a query. It then takes the start for an event that
+/// it is done with: it would skip another one of that id, and it overlooks the updates of the task when that arrives.
+pub(crate) fn preview(step: &mut Step<'_>) -> Reply {
+    if step.state.started.is_some() {
+        update::note_previewed(step);
+    }
+    keep(step)
 }
 
 fn begin(
