@@ -117,6 +117,10 @@ fn refuse(step: &mut Step<'_>, before: &State, request: &Request, fail: Fail) ->
         *step = Step::new(before, step.now, step.limits);
         tasks::update::lose_all(step);
         step.soft(Soft::SpeculativeDropped);
+        // Nobody asks again for those that an event has admitted.
+        if tasks::update::has_unsent(&step.state) {
+            workflow_task::schedule(step);
+        }
         return Ok(Reply::Refused(*rejection));
     }
     let message = fail.message();

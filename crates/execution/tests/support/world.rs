@@ -117,6 +117,7 @@ impl World {
         let durable = fold(&self.origin, &self.changes, |change| !matches!(change, Change::Soft(_)));
         let decoded = self.decoded();
         assert!(decoded == durable, "the rows are the state: {decoded:#?} {durable:#?}");
+        assert!(decoded == self.state.durable(), "soft changes leave alone what is written: {:#?}", self.state);
         self.check_tasks(before, tasks);
         check_list_row(&self.state);
         if before.status() != WorkflowExecutionStatus::Running && before.next_event_id() > 1 {

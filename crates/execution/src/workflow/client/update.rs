@@ -14,6 +14,8 @@
 //! | the run is closed | NotFound | NotFound | the outcome is a failure |
 //! | another run follows | ResourceExhausted | ResourceExhausted | the outcome is a failure |
 //!
+//! One that a reset has admitted, by an event, stays when the leader is lost or a completion is refused.
+//!
 //! An update id is known from its admission on, and once it is accepted for as long as the run
 //! is: who asks with the same id joins.
 

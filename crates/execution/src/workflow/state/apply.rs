@@ -255,7 +255,7 @@ fn apply_soft(state: &mut State, soft: &Soft) {
         Soft::UpdatesSent => updates::advance(state, Delivery::Unsent, Delivery::Sent),
         Soft::UpdatesPreviewed => updates::advance(state, Delivery::Sent, Delivery::Previewed),
         Soft::UpdateOverlooked { id } => updates::overlooked(state, id),
-        Soft::UpdateEnded { id, .. } => updates::forget(state, id),
+        Soft::UpdateEnded { id, .. } => updates::ended(state, id),
     }
 }
 

@@ -103,10 +103,17 @@ pub(crate) fn advance(state: &mut State, from: Delivery, to: Delivery) {
 
 /// It waits for a task again.
 pub(crate) fn overlooked(state: &mut State, id: &str) {
-    if let Some(update) = Arc::make_mut(&mut state.admitted).iter_mut().find(|update| &*update.id == id) {
-        let update = Arc::make_mut(update);
+    if let Some(update) = find_mut(state, id) {
         update.delivery = Delivery::Unsent;
         update.resends += 1;
+    }
+}
+
+/// Its callers are answered. If an event has admitted it, the next task shows it all the same: only a note ends that one.
+pub(crate) fn ended(state: &mut State, id: &str) {
+    match find_mut(state, id) {
+        Some(update) if update.admitted_event_id != 0 => update.delivery = Delivery::Unsent,
+        _ => forget(state, id),
     }
 }
 
@@ -119,6 +126,10 @@ pub(crate) fn forget(state: &mut State, id: &str) {
 
 pub(crate) fn find<'a>(state: &'a State, id: &str) -> Option<&'a Arc<Admitted>> {
     state.admitted.iter().find(|update| &*update.id == id)
+}
+
+fn find_mut<'a>(state: &'a mut State, id: &str) -> Option<&'a mut Admitted> {
+    Arc::make_mut(&mut state.admitted).iter_mut().find(|update| &*update.id == id).map(Arc::make_mut)
 }
 
 fn closed_before_completion() -> Failure {
