@@ -44,6 +44,7 @@ use temporalio_protos::temporal::api::history::v1::HistoryEvent;
 use temporalio_protos::temporal::api::history::v1::history_event::Attributes;
 use temporalio_protos::temporal::api::taskqueue::v1::TaskQueue;
 use temporalio_protos::temporal::api::workflow::v1::PendingActivityInfo;
+use temporalio_protos::temporal::api::workflowservice::v1::update_activity_options_request::Activity;
 
 use runner::Runner;
 use script::Call;
@@ -102,6 +103,7 @@ struct Life {
     /// Every reference that was asked for: scheduled event id and stamp.
     asked: BTreeSet<(i64, i64)>,
     seen: BTreeSet<EventType>,
+    shortened: history::Shortened,
 }
 
 impl Life {
@@ -115,6 +117,7 @@ impl Life {
             next_attempts: BTreeMap::new(),
             asked: BTreeSet::new(),
             seen: BTreeSet::new(),
+            shortened: history::Shortened::new(),
         }
     }
 
@@ -157,7 +160,7 @@ impl Life {
         let before = self.runner.world.state.clone();
         let decided = self.runner.world.step(command);
         let world = &self.runner.world;
-        history::check(&world.history, &world.limits);
+        history::check(&world.history, &world.limits, &self.shortened);
         assert!(!is_forgotten(world), "the worker is never told of what happened");
         if let Ok(decision) = &decided {
             if before.next_event_id() > 1 && before.status() != Status::Running {
@@ -173,7 +176,7 @@ impl Life {
                 assert_eq!(world.state.new_execution_run_id(), Some(run.run_id.as_str()));
                 let next = world.succeeded_by(run);
                 assert_eq!(next.state.first_execution_run_id(), world.state.first_execution_run_id());
-                history::check(&next.history, &next.limits);
+                history::check(&next.history, &next.limits, &history::Shortened::new());
                 self.runner.next = Some(next);
             }
         }
@@ -209,7 +212,7 @@ impl Life {
         assert_eq!(new.history[..copied], base.history[..copied]);
         let (signals, seen) = (signals(new), std::mem::take(&mut self.seen));
         let runner = std::mem::replace(&mut self.runner, Runner::new());
-        *self = Self { runner, signals, seen, ..Self::new() };
+        *self = Self { runner, signals, seen, shortened: std::mem::take(&mut self.shortened), ..Self::new() };
         self.runner.next = None;
         self.observe_tasks();
     }
@@ -247,6 +250,13 @@ impl Life {
             Command::CompleteActivity(command) => self.had_it(&command.target),
             Command::FailActivity(command) => self.had_it(&command.target),
             Command::CancelActivity(command) => self.had_it(&command.target),
+            Command::UpdateActivityOptions(request) => {
+                let timeout = request.activity_options.as_ref().and_then(|options| options.start_to_close_timeout);
+                if let (Some(Activity::Id(id)), Some(timeout)) = (&request.activity, timeout) {
+                    let shortest = self.shortened.entry(id.clone()).or_insert(Duration::MAX);
+                    *shortest = history::duration(Some(&timeout)).min(*shortest);
+                }
+            }
             _ => {}
         }
     }

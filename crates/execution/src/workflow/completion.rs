@@ -90,7 +90,8 @@ pub(crate) fn complete(step: &mut Step<'_>, before: &State, command: CompleteWor
     }
     let mut new_task = None;
     let has_updates = tasks::update::has_unsent(&step.state);
-    let must_be_written = request.force_create_new_workflow_task || has_buffered || cancelled;
+    let is_owed = tasks::update::has_written(&step.state);
+    let must_be_written = request.force_create_new_workflow_task || has_buffered || cancelled || is_owed;
     if must_be_written || has_updates {
         if heartbeats {
             workflow_task::schedule_heartbeat(step, original_scheduled_time.as_nanos());
@@ -117,10 +118,6 @@ fn refuse(step: &mut Step<'_>, before: &State, request: &Request, fail: Fail) ->
         *step = Step::new(before, step.now, step.limits);
         tasks::update::lose_all(step);
         step.soft(Soft::SpeculativeDropped);
-        // Nobody asks again for those that an event has admitted.
-        if tasks::update::has_unsent(&step.state) {
-            workflow_task::schedule(step);
-        }
         return Ok(Reply::Refused(*rejection));
     }
     let message = fail.message();

@@ -35,7 +35,11 @@ struct Checker {
     closed: bool,
     begun: Timestamp,
     heartbeats_max: Duration,
+    shortened: Shortened,
 }
+
+/// The shortest start-to-close timeouts that an operator has set, by the id of the activity. No event tells of them.
+pub(crate) type Shortened = BTreeMap<String, Duration>;
 
 struct Activity {
     input: ActivityTaskScheduledEventAttributes,
@@ -44,10 +48,11 @@ struct Activity {
 }
 
 /// Panics with a sentence when the history could not have happened.
-pub(crate) fn check(history: &[HistoryEvent], limits: &Limits) {
+pub(crate) fn check(history: &[HistoryEvent], limits: &Limits, shortened: &Shortened) {
     let mut checker = Checker {
         begun: history.first().map_or(Timestamp::ZERO, time),
         heartbeats_max: limits.workflow_task_heartbeat_max,
+        shortened: shortened.clone(),
         ..Checker::default()
     };
     for event in history {
@@ -238,7 +243,8 @@ impl Checker {
         let started = activity.started.map(|(_, time)| time);
         let due = match kind {
             TimeoutType::StartToClose => {
-                started.expect("started") + duration(activity.input.start_to_close_timeout.as_ref())
+                let set = self.shortened.get(&activity.input.activity_id).copied().unwrap_or(Duration::MAX);
+                started.expect("started") + duration(activity.input.start_to_close_timeout.as_ref()).min(set)
             }
             TimeoutType::Heartbeat => started.expect("started") + duration(activity.input.heartbeat_timeout.as_ref()),
             TimeoutType::ScheduleToStart => {
@@ -262,7 +268,7 @@ impl Checker {
     }
 }
 
-fn duration(value: Option<&prost_types::Duration>) -> Duration {
+pub(crate) fn duration(value: Option<&prost_types::Duration>) -> Duration {
     value.map_or(Duration::ZERO, |value| Duration::new(value.seconds as u64, value.nanos as u32))
 }
 

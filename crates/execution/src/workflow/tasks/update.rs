@@ -55,6 +55,11 @@ pub(crate) fn has_unsent(state: &State) -> bool {
     state.admitted.iter().any(|update| !update.is_sent())
 }
 
+/// Updates wait that an event has admitted. Nobody would ask for them again if their task were lost.
+pub(crate) fn has_written(state: &State) -> bool {
+    state.admitted.iter().any(|update| update.admitted_event_id != 0)
+}
+
 /// A worker must answer the updates that its task carried. One that does not know of updates
 /// would be asked for ever. One that may have overlooked them is asked again.
 pub(crate) fn settle_unanswered(step: &mut Step<'_>) {
