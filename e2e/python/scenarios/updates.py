@@ -5,6 +5,7 @@ import contextlib
 import secrets
 from collections import Counter
 from collections.abc import Awaitable, Callable
+from datetime import timedelta
 from typing import Any
 
 from temporalio import activity, workflow
@@ -538,7 +539,10 @@ async def update_during_a_read(env: Env, then: Callable[[WorkflowHandle], Awaita
             for other in others:
                 await env.until(other, "WorkflowTaskCompleted")
             between.armed = True
-            await handle.query(Counted.peek, secrets.token_hex(2 * LARGE_BYTES))
+            while not updates:
+                # The worker drops a query that it has put aside when it forgets the run again.
+                with contextlib.suppress(RPCError):
+                    await handle.query(Counted.peek, secrets.token_hex(2 * LARGE_BYTES), rpc_timeout=timedelta(seconds=15))
             await between.doing
             told = await updates[0]
             for one in [*others, handle]:
