@@ -8,6 +8,7 @@ mod error;
 mod footprint;
 mod method;
 mod raw;
+mod sight;
 mod status;
 
 /// Messages between our own nodes and crates.

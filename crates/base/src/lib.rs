@@ -15,6 +15,7 @@ mod priority;
 mod reached;
 mod schedule;
 mod search_attribute;
+mod sight;
 mod time;
 
 pub use batch::{BATCH_DIVISION, BATCH_TYPE_FIELD, BATCH_TYPES};
@@ -32,4 +33,5 @@ pub use search_attribute::{
     AttributeType, CustomAttributes, PREDEFINED_ATTRIBUTES, SYSTEM_ATTRIBUTES, Setter, builtin_attribute,
     custom_attributes, is_reserved_attribute, name_slot, shown_type,
 };
+pub use sight::Sight;
 pub use time::{Clock, SystemClock, Timestamp};

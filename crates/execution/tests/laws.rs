@@ -103,7 +103,7 @@ struct Life {
     /// Every reference that was asked for: scheduled event id and stamp.
     asked: BTreeSet<(i64, i64)>,
     seen: BTreeSet<EventType>,
-    shortened: history::Shortened,
+    timeouts: history::Timeouts,
 }
 
 impl Life {
@@ -117,7 +117,7 @@ impl Life {
             next_attempts: BTreeMap::new(),
             asked: BTreeSet::new(),
             seen: BTreeSet::new(),
-            shortened: history::Shortened::new(),
+            timeouts: history::Timeouts::new(),
         }
     }
 
@@ -160,12 +160,15 @@ impl Life {
         let before = self.runner.world.state.clone();
         let decided = self.runner.world.step(command);
         let world = &self.runner.world;
-        history::check(&world.history, &world.limits, &self.shortened);
+        history::check(&world.history, &world.limits, &self.timeouts);
         assert!(!is_forgotten(world), "the worker is never told of what happened");
         if let Ok(decision) = &decided {
             if before.next_event_id() > 1 && before.status() != Status::Running {
                 let is_done = |change: &Change| matches!(change, Change::Note(Note::ErrandDone { .. }));
                 assert!(decision.changes.iter().all(is_done), "a closed run only does its errands");
+            }
+            if matches!(command, Command::PreviewWorkflowTask) && !before.hides_events() {
+                assert_eq!(before.needs_preview(), !decision.changes.is_empty(), "it is known what a preview does");
             }
             self.acknowledged(command, decision);
             self.observe(command, decision);
@@ -176,7 +179,7 @@ impl Life {
                 assert_eq!(world.state.new_execution_run_id(), Some(run.run_id.as_str()));
                 let next = world.succeeded_by(run);
                 assert_eq!(next.state.first_execution_run_id(), world.state.first_execution_run_id());
-                history::check(&next.history, &next.limits, &history::Shortened::new());
+                history::check(&next.history, &next.limits, &history::Timeouts::new());
                 self.runner.next = Some(next);
             }
         }
@@ -211,8 +214,11 @@ impl Life {
         let copied = usize::try_from(at - 1).expect("positive");
         assert_eq!(new.history[..copied], base.history[..copied]);
         let (signals, seen) = (signals(new), std::mem::take(&mut self.seen));
+        // Activities that are pending at the fork have the options of their events again.
+        let mut timeouts = std::mem::take(&mut self.timeouts);
+        timeouts.retain(|scheduled, _| has_timed_out(&new.history[..copied], *scheduled));
         let runner = std::mem::replace(&mut self.runner, Runner::new());
-        *self = Self { runner, signals, seen, shortened: std::mem::take(&mut self.shortened), ..Self::new() };
+        *self = Self { runner, signals, seen, timeouts, ..Self::new() };
         self.runner.next = None;
         self.observe_tasks();
     }
@@ -251,10 +257,13 @@ impl Life {
             Command::FailActivity(command) => self.had_it(&command.target),
             Command::CancelActivity(command) => self.had_it(&command.target),
             Command::UpdateActivityOptions(request) => {
+                let Some(Activity::Id(id)) = &request.activity else { return };
+                let scheduled = scheduled_last(&self.runner.world.history, id).expect("it is pending");
                 let timeout = request.activity_options.as_ref().and_then(|options| options.start_to_close_timeout);
-                if let (Some(Activity::Id(id)), Some(timeout)) = (&request.activity, timeout) {
-                    let shortest = self.shortened.entry(id.clone()).or_insert(Duration::MAX);
-                    *shortest = history::duration(Some(&timeout)).min(*shortest);
+                if request.restore_original {
+                    self.timeouts.remove(&scheduled);
+                } else if let Some(timeout) = timeout {
+                    self.timeouts.insert(scheduled, history::duration(Some(&timeout)));
                 }
             }
             _ => {}
@@ -328,7 +337,10 @@ impl Life {
             if let Some(written) = self.runner.world.history.get(index)
                 && ends_with_this_task(&self.runner.world.history, token)
             {
-                assert_eq!(anonymous(written), anonymous(event), "a worker saw something else than was written");
+                let (written, shown) = (anonymous(written), anonymous(event));
+                if written != shown {
+                    assert_eq!(written, unstuck(shown), "a worker saw something else than was written");
+                }
             }
         }
     }
@@ -482,7 +494,11 @@ fn anonymous(event: &HistoryEvent) -> HistoryEvent {
     if let Some(Attributes::WorkflowTaskStartedEventAttributes(started)) = &mut event.attributes {
         started.identity.clear();
     }
-    // A speculative task is written with the queue of that moment, as at the incumbent: the run may be sticky no more.
+    event
+}
+
+/// A speculative task is written with the queue of that moment, as at the incumbent: the run may be sticky no more.
+fn unstuck(mut event: HistoryEvent) -> HistoryEvent {
     if let Some(Attributes::WorkflowTaskScheduledEventAttributes(scheduled)) = &mut event.attributes
         && let Some(queue) = scheduled.task_queue.as_mut().filter(|queue| queue.kind() == TaskQueueKind::Sticky)
     {
@@ -490,6 +506,20 @@ fn anonymous(event: &HistoryEvent) -> HistoryEvent {
         *queue = TaskQueue { name, kind: TaskQueueKind::Normal.into(), ..TaskQueue::default() };
     }
     event
+}
+
+/// The id of the event that has scheduled the last activity of that id.
+fn scheduled_last(history: &[HistoryEvent], activity_id: &str) -> Option<i64> {
+    history.iter().rev().find_map(|event| match event.attributes.as_ref()? {
+        Attributes::ActivityTaskScheduledEventAttributes(a) if a.activity_id == activity_id => Some(event.event_id),
+        _ => None,
+    })
+}
+
+fn has_timed_out(history: &[HistoryEvent], scheduled: i64) -> bool {
+    history.iter().any(|event| {
+        matches!(&event.attributes, Some(Attributes::ActivityTaskTimedOutEventAttributes(a)) if a.scheduled_event_id == scheduled)
+    })
 }
 
 /// The start and the end of an activity are of one batch, in which the shard refuses a fork.
@@ -681,6 +711,7 @@ fn completion() -> impl Strategy<Value = String> {
 const OPTION_CHANGES: &[&str] = &[
     "update-activity id:a mask=start_to_close_timeout start-to-close=2s",
     "update-activity all mask=task_queue.name,retry_policy.maximum_attempts queue=other retry=attempts:3",
+    "update-activity id:a restore",
     "update-activity id:b restore",
 ];
 

@@ -133,17 +133,16 @@ impl Call {
     ) -> impl Future<Output = Result<Bytes, Error>> + Send {
         let cell = cell_of(namespace.id.as_str(), workflow_id);
         self.about.execution.get_or_init(|| Execution::of(workflow_id, cell, &request));
-        let request = Box::new(HistoryRequest {
+        let mut request = Box::new(HistoryRequest {
             namespace_id: namespace.id.as_str().to_owned(),
             namespace: namespace.name.clone(),
             cell: u32::from(cell.index()),
             trace: self.about.trace.clone(),
             request: Some(request),
-            written_events_only: self.client.written_events_only,
-            written_tasks_only: self.client.written_tasks_only,
             at_once: patience == Patience::None,
             ..HistoryRequest::default()
         });
+        request.set_sight(self.client.sight);
         let answer = self.backend().history(request, self.deadline);
         async move { Ok(answer.await?.body) }
     }

@@ -35,11 +35,11 @@ struct Checker {
     closed: bool,
     begun: Timestamp,
     heartbeats_max: Duration,
-    shortened: Shortened,
+    timeouts: Timeouts,
 }
 
-/// The shortest start-to-close timeouts that an operator has set, by the id of the activity. No event tells of them.
-pub(crate) type Shortened = BTreeMap<String, Duration>;
+/// The start-to-close timeouts that an operator has set, by scheduled event id. No event tells of them.
+pub(crate) type Timeouts = BTreeMap<i64, Duration>;
 
 struct Activity {
     input: ActivityTaskScheduledEventAttributes,
@@ -48,11 +48,11 @@ struct Activity {
 }
 
 /// Panics with a sentence when the history could not have happened.
-pub(crate) fn check(history: &[HistoryEvent], limits: &Limits, shortened: &Shortened) {
+pub(crate) fn check(history: &[HistoryEvent], limits: &Limits, timeouts: &Timeouts) {
     let mut checker = Checker {
         begun: history.first().map_or(Timestamp::ZERO, time),
         heartbeats_max: limits.workflow_task_heartbeat_max,
-        shortened: shortened.clone(),
+        timeouts: timeouts.clone(),
         ..Checker::default()
     };
     for event in history {
@@ -243,8 +243,8 @@ impl Checker {
         let started = activity.started.map(|(_, time)| time);
         let due = match kind {
             TimeoutType::StartToClose => {
-                let set = self.shortened.get(&activity.input.activity_id).copied().unwrap_or(Duration::MAX);
-                started.expect("started") + duration(activity.input.start_to_close_timeout.as_ref()).min(set)
+                let set = self.timeouts.get(&attributes.scheduled_event_id).copied();
+                started.expect("started") + set.unwrap_or(duration(activity.input.start_to_close_timeout.as_ref()))
             }
             TimeoutType::Heartbeat => started.expect("started") + duration(activity.input.heartbeat_timeout.as_ref()),
             TimeoutType::ScheduleToStart => {

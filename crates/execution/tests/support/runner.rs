@@ -80,7 +80,7 @@ impl Runner {
             }
             "tasks" => self.tasks(),
             "requests" => between::requests(&self.world.state),
-            "tail" => lines(self.world.state.unwritten_tail().iter().map(|event| self.event(event))),
+            "tail" => lines(self.world.state.unwritten_tail(sight(call)).iter().map(|event| self.event(event))),
             "history" => lines(self.world.history.iter().map(|event| self.event(event))),
             "reset" => self.reset(call),
             "describe" => describe(&self.world.state),
@@ -551,6 +551,15 @@ fn task(task: &Task) -> String {
             format!("task activity #{} on {} stamp={}", task.scheduled_event_id, task.task_queue, task.stamp)
         }
         Task::Errand(errand) => format!("task {errand:?}"),
+    }
+}
+
+fn sight(call: &Call) -> base::Sight {
+    match call.words.first().map(String::as_str) {
+        None => base::Sight::Everything,
+        Some("written-tasks") => base::Sight::WrittenTasks,
+        Some("written-events") => base::Sight::WrittenEvents,
+        Some(other) => panic!("no reader has the sight {other}"),
     }
 }
 

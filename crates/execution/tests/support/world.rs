@@ -129,7 +129,7 @@ impl World {
         }
         let is_errand = |task: &Task| matches!(task, Task::Errand(_));
         assert!(self.state.tasks().iter().all(is_errand), "a closed run asks for no worker");
-        assert_eq!(self.state.unwritten_tail(), []);
+        assert_eq!(self.state.unwritten_tail(base::Sight::Everything), []);
     }
 
     /// What the state asks for is what was asked for: nothing is forgotten or invented.

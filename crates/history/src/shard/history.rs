@@ -7,13 +7,13 @@
 //! | wants the close event | empty, no token | | the last event |
 //! | waits for the close event | waits | waits | the last event |
 //!
-//! A plain read may write: a start that it shows is kept first. Not everybody is shown all of those events, see [`Caller`].
+//! A plain read may write: a start that it shows is kept first. Not everybody is shown all of those events, see [`base::Sight`].
 
 use api::internal::HistoryPageToken;
 use bytes::Bytes;
 use execution::workflow::Command;
 use prost::Message;
-use temporalio_protos::temporal::api::enums::v1::{EventType, HistoryEventFilterType};
+use temporalio_protos::temporal::api::enums::v1::HistoryEventFilterType;
 use temporalio_protos::temporal::api::history::v1::HistoryEvent;
 use temporalio_protos::temporal::api::workflowservice::v1::{
     GetWorkflowExecutionHistoryRequest, GetWorkflowExecutionHistoryResponse, GetWorkflowExecutionHistoryReverseRequest,
@@ -79,14 +79,13 @@ impl Leader {
         next: i64,
     ) -> Result<HistoryPageToken, Fault> {
         let mut view = HistoryPageToken::at(run, 1, next);
-        if !request.wait_new_event && !caller.written_events_only {
-            let tail = self.state(run).unwritten_tail();
-            let is_task_unwritten = tail.iter().any(|event| event.event_type() == EventType::WorkflowTaskScheduled);
-            if follows(&tail, next) && !(is_task_unwritten && caller.written_tasks_only) {
+        if !request.wait_new_event {
+            let tail = self.state(run).unwritten_tail(caller.sight);
+            if follows(&tail, next) {
                 view.unwritten = tail;
             }
         }
-        if !view.unwritten.is_empty() {
+        if !view.unwritten.is_empty() && self.state(run).needs_preview() {
             self.command(run, Command::PreviewWorkflowTask)?;
         }
         Ok(view)

@@ -4,6 +4,7 @@ use std::borrow::Borrow;
 
 use api::internal::HistoryRequest;
 use api::internal::history_request::Request;
+use base::Sight;
 use temporalio_protos::temporal::api::common::v1::WorkflowExecution;
 
 use super::input::{Answer, Ask, Attempt};
@@ -15,10 +16,7 @@ use crate::run::WorkflowKey;
 pub(super) struct Caller {
     pub(super) namespace_id: String,
     pub(super) namespace: String,
-    /// Of history: nothing that is not written yet.
-    pub(super) written_events_only: bool,
-    /// Of history: no workflow task whose `Scheduled` is not written.
-    pub(super) written_tasks_only: bool,
+    pub(super) sight: Sight,
     /// A request that has to wait is sent again with the run that it is about.
     pub(super) can_bind: bool,
 }
@@ -66,10 +64,9 @@ pub(crate) fn waits_for_room(request: &Request) -> bool {
 impl Leader {
     pub(super) fn answer(&mut self, ask: Ask) -> Result<Answer, Fault> {
         let Ask { request, attempt } = ask;
-        let HistoryRequest {
-            namespace_id, namespace, request, written_events_only, written_tasks_only, can_bind, ..
-        } = *request;
-        let caller = Caller { namespace_id, namespace, written_events_only, written_tasks_only, can_bind };
+        let sight = request.sight();
+        let HistoryRequest { namespace_id, namespace, request, can_bind, .. } = *request;
+        let caller = Caller { namespace_id, namespace, sight, can_bind };
         let request = request.ok_or_else(|| error::malformed("Request"))?;
         if begins(&request) {
             self.check_namespace(&caller)?;

@@ -45,9 +45,14 @@ pub(crate) fn note_sent(step: &mut Step<'_>) {
 
 /// A reader is shown the start of the task that is held.
 pub(crate) fn note_previewed(step: &mut Step<'_>) {
-    if step.state.admitted.iter().any(|update| update.delivery == Delivery::Sent) {
+    if has_unpreviewed(&step.state) {
         step.soft(Soft::UpdatesPreviewed);
     }
+}
+
+/// Updates went with a task whose start no reader has seen.
+pub(crate) fn has_unpreviewed(state: &State) -> bool {
+    state.admitted.iter().any(|update| update.delivery == Delivery::Sent)
 }
 
 /// Updates came that no task has carried yet.

@@ -8,7 +8,7 @@
 
 use std::sync::Arc;
 
-use base::Timestamp;
+use base::{Sight, Timestamp};
 use temporalio_protos::temporal::api::common::v1::{WorkerVersionCapabilities, WorkerVersionStamp, WorkflowType};
 use temporalio_protos::temporal::api::deployment::v1::WorkerDeploymentOptions;
 use temporalio_protos::temporal::api::enums::v1::{SuggestContinueAsNewReason, TaskQueueKind, WorkerVersioningMode};
@@ -154,10 +154,15 @@ pub(crate) fn ids(state: &State) -> (i64, i64) {
 }
 
 impl State {
-    /// The events of a started workflow task that are not written yet.
+    /// The events of the workflow task that are not written yet, if a reader with that sight is shown them.
     #[must_use]
-    pub fn unwritten_tail(&self) -> Vec<HistoryEvent> {
-        if !self.is_running() {
+    pub fn unwritten_tail(&self, sight: Sight) -> Vec<HistoryEvent> {
+        let is_shown = match sight {
+            Sight::WrittenEvents => false,
+            Sight::WrittenTasks => !is_unwritten(self),
+            Sight::Everything => true,
+        };
+        if !is_shown || !self.is_running() {
             Vec::new()
         } else if let Some(started) = &self.started {
             let mut shown = self.clone();
@@ -171,12 +176,22 @@ impl State {
             transient_scheduled(self).into_iter().map(|event| *event).collect()
         }
     }
+
+    /// Whether [`Command::PreviewWorkflowTask`](crate::workflow::Command::PreviewWorkflowTask) would change anything.
+    #[must_use]
+    pub fn needs_preview(&self) -> bool {
+        start_to_keep(self).is_some() || (self.started.is_some() && update::has_unpreviewed(self))
+    }
 }
 
-/// Writes down who holds the task. Of a speculative one nothing is written before its end.
+/// Of a speculative task nothing is written before its end.
+fn start_to_keep(state: &State) -> Option<&Arc<Started>> {
+    state.started.as_ref().filter(|_| !state.is_start_kept() && state.speculative.is_none())
+}
+
+/// Writes down who holds the task.
 pub(crate) fn keep(step: &mut Step<'_>) -> Reply {
-    let is_written = step.state.is_start_kept() || step.state.speculative.is_some();
-    if let Some(started) = step.state.started.clone().filter(|_| !is_written) {
+    if let Some(started) = start_to_keep(&step.state).cloned() {
         step.note(Note::StartKept(started));
     }
     Reply::Empty
