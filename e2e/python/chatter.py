@@ -17,10 +17,11 @@ from temporalio import workflow
 from temporalio.client import Client, WorkflowHandle, WorkflowUpdateFailedError
 from temporalio.exceptions import ApplicationError
 from temporalio.runtime import LoggingConfig, Runtime, TelemetryConfig
-from temporalio.service import RetryConfig, RPCError
+from temporalio.service import RPCError
 from temporalio.worker import UnsandboxedWorkflowRunner, Worker
 
 import ending
+import patience
 
 AT_ONCE = 12
 ROUNDS = 6
@@ -103,8 +104,7 @@ async def main() -> None:
     parser.add_argument("--cached", type=int, default=1000, help="how many runs the worker keeps")
     args = parser.parse_args()
     runtime = Runtime(telemetry=TelemetryConfig(logging=LoggingConfig(filter="error")))
-    # The SDK gives up after 10 s, which a busy machine may need to elect a leader.
-    client = await Client.connect(args.address, runtime=runtime, retry_config=RetryConfig(max_elapsed_time_millis=60_000, max_retries=100))
+    client = await Client.connect(args.address, runtime=runtime, retry_config=patience.RETRIES)
     queue, until = f"chatter-{uuid.uuid4()}", time.monotonic() + args.seconds
     options = {"workflow_runner": UnsandboxedWorkflowRunner(), "max_cached_workflows": args.cached}
     async with Worker(client, task_queue=queue, workflows=[Listener], **options):

@@ -42,10 +42,11 @@ from temporalio.client import (
 from temporalio.common import RetryPolicy, WorkflowIDConflictPolicy
 from temporalio.exceptions import ApplicationError
 from temporalio.runtime import LoggingConfig, Runtime, TelemetryConfig, TelemetryFilter
-from temporalio.service import RetryConfig, RPCError, RPCStatusCode
+from temporalio.service import RPCError, RPCStatusCode
 from temporalio.worker import Replayer, UnsandboxedWorkflowRunner, Worker
 
 import ending
+import patience
 import harness
 import laws
 import programs
@@ -381,8 +382,7 @@ async def complete_elsewhere(client: Client) -> None:
 
 async def run(address: str, first: int, seeds: int, features: set[str], rough: bool = False) -> None:
     begun = time.monotonic()
-    # The SDK gives up after 10 s, which a busy machine may need to elect a leader. It is to repeat for longer.
-    retries = RetryConfig(max_elapsed_time_millis=60_000, max_retries=100) if rough else None
+    retries = patience.RETRIES if rough else None
     client = await Client.connect(address, runtime=RUNTIME, retry_config=retries)
     queue = f"random-{uuid.uuid4()}"
     over = asyncio.Event()

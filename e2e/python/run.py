@@ -17,11 +17,12 @@ from datetime import timedelta
 from typing import Any
 
 import ending
+import patience
 import scenarios
 from harness import REGISTRY, Env
 from temporalio.client import Client, Interceptor, OutboundInterceptor, QueryWorkflowInput
 from temporalio.runtime import LoggingConfig, Runtime, TelemetryConfig
-from temporalio.service import RetryConfig, RPCError, RPCStatusCode
+from temporalio.service import RPCError, RPCStatusCode
 
 CLIENTS = 3
 AT_ONCE = 16
@@ -106,8 +107,7 @@ async def main() -> int:
     # But calls that are repeated again and again are worth to be seen.
     quiet = LoggingConfig(filter="error,temporalio_client=warn")
     runtime = Runtime(telemetry=TelemetryConfig(logging=quiet))
-    # The SDK gives up after 10 s, which a busy machine may need to elect a leader. It is to repeat for longer.
-    retries = RetryConfig(max_elapsed_time_millis=60_000, max_retries=100) if args.rough else None
+    retries = patience.RETRIES if args.rough else None
     options = {"runtime": runtime, "retry_config": retries, "interceptors": [Insisting()] if args.rough else []}
     clients = [await Client.connect(args.address, **options) for _ in range(CLIENTS)]
     begun = time.monotonic()
