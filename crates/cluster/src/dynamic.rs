@@ -11,6 +11,7 @@
 //! one request is never judged by two versions.
 
 mod audit;
+mod index;
 mod keys;
 pub(crate) mod record;
 mod value;
@@ -22,6 +23,7 @@ use std::time::Duration;
 use serde_json::Value;
 use tokio::sync::watch;
 
+use index::Index;
 pub use keys::{DYNAMIC_KEYS, DynamicKey, DynamicKind, Effect};
 
 /// Of which task queues a value holds.
@@ -38,20 +40,6 @@ pub struct Constraints {
     pub namespace: Option<String>,
     pub task_queue: Option<String>,
     pub task_type: Option<TaskType>,
-}
-
-impl Constraints {
-    /// The more, the closer; a namespace is worth more than the rest.
-    fn closeness(&self) -> u8 {
-        let weigh = |is_set: bool, weight| if is_set { weight } else { 0 };
-        weigh(self.namespace.is_some(), 4) + weigh(self.task_queue.is_some(), 2) + weigh(self.task_type.is_some(), 1)
-    }
-
-    fn admit(&self, place: &Place<'_>) -> bool {
-        self.namespace.as_deref().is_none_or(|name| name == place.namespace)
-            && self.task_queue.as_deref().is_none_or(|name| Some(name) == place.task_queue)
-            && self.task_type.is_none_or(|kind| Some(kind) == place.task_type)
-    }
 }
 
 /// One value of a key.
@@ -86,38 +74,36 @@ const LAYERS: usize = 3;
 /// What is in force at one time. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub struct Dynamic {
-    layers: Arc<[Settings; LAYERS]>,
+    version: Arc<Version>,
+}
+
+#[derive(Debug, Default)]
+struct Version {
+    layers: [Settings; LAYERS],
+    index: Index,
 }
 
 impl Dynamic {
     /// Nobody has set anything, as most often.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.layers.iter().all(Settings::is_empty)
+        self.version.index.is_empty()
     }
 
     /// Whether these are the very same values.
     #[must_use]
     pub fn is_same(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.layers, &other.layers)
+        Arc::ptr_eq(&self.version, &other.version)
     }
 
     #[must_use]
     pub fn layer(&self, layer: Layer) -> &Settings {
-        &self.layers[layer as usize]
+        &self.version.layers[layer as usize]
     }
 
     fn find(&self, key: &str, place: &Place<'_>) -> Option<&Value> {
         debug_assert!(DYNAMIC_KEYS.iter().any(|known| known.name == key), "{key} is not in the table");
-        let all = self.layers.iter().filter_map(|layer| layer.get(key)).flatten();
-        let mut best: Option<&Setting> = None;
-        for setting in all.filter(|setting| setting.constraints.admit(place)) {
-            // The first of equals stays: it is of the upper layer.
-            if best.is_none_or(|best| setting.constraints.closeness() > best.constraints.closeness()) {
-                best = Some(setting);
-            }
-        }
-        best.map(|setting| &setting.value)
+        self.version.index.find(key, place)
     }
 
     /// A count, a size or a rate.
@@ -194,9 +180,10 @@ impl Layers {
         if *before.layer(layer) == settings {
             return None;
         }
-        let mut layers = (*before.layers).clone();
+        let mut layers = before.version.layers.clone();
         layers[layer as usize] = settings;
-        self.current.send_replace(Dynamic { layers: Arc::new(layers) });
+        let index = Index::of(&layers);
+        self.current.send_replace(Dynamic { version: Arc::new(Version { layers, index }) });
         Some(before)
     }
 }

@@ -1,8 +1,12 @@
 //! Tells the audit log what was changed. Each node does, when the change acts there.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
 
 use super::{Constraints, Layer, Setting, Settings};
+
+type Values<'a> = BTreeMap<&'a Constraints, &'a Value>;
 
 pub(super) fn tell(layer: Layer, before: &Settings, after: &Settings) {
     // Flags are given at the start, and never change.
@@ -11,18 +15,26 @@ pub(super) fn tell(layer: Layer, before: &Settings, after: &Settings) {
     }
     let keys: BTreeSet<&str> = before.keys().chain(after.keys()).copied().collect();
     for key in keys {
-        let (before, after) = (before.get(key), after.get(key));
+        let (before, after) = (by_place(before, key), by_place(after, key));
         if before != after {
-            let (before, after) = (shown(before), shown(after));
+            let (before, after) = (shown(&before, &after), shown(&after, &before));
             tracing::info!(target: "audit", key, ?layer, before, after, "a dynamic setting was changed");
         }
     }
 }
 
-/// `4194304, 8388608 (namespace orders)`
-fn shown(values: Option<&Vec<Setting>>) -> String {
-    let Some(values) = values else { return "not set".to_owned() };
-    let one = |Setting { value, constraints }: &Setting| {
+/// Of several with the same constraints the first holds.
+fn by_place<'a>(settings: &'a Settings, key: &str) -> Values<'a> {
+    let mut values = Values::new();
+    for Setting { value, constraints } in settings.get(key).into_iter().flatten() {
+        values.entry(constraints).or_insert(value);
+    }
+    values
+}
+
+/// Those that the `others` do not have as they are; a key may have thousands: `4194304, 8388608 (namespace orders)`
+fn shown(values: &Values<'_>, others: &Values<'_>) -> String {
+    let one = |(constraints, value): (&&Constraints, &&Value)| {
         let Constraints { namespace, task_queue, task_type } = constraints;
         let places = [
             namespace.as_ref().map(|name| format!("namespace {name}")),
@@ -32,7 +44,8 @@ fn shown(values: Option<&Vec<Setting>>) -> String {
         let places: Vec<String> = places.into_iter().flatten().collect();
         if places.is_empty() { value.to_string() } else { format!("{value} ({})", places.join(", ")) }
     };
-    values.iter().map(one).collect::<Vec<_>>().join(", ")
+    let own: Vec<String> = values.iter().filter(|(place, value)| others.get(*place) != Some(value)).map(one).collect();
+    if own.is_empty() { "not set".to_owned() } else { own.join(", ") }
 }
 
 #[cfg(test)]
@@ -40,14 +53,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_are_shown_with_their_places() {
-        let at =
-            |namespace: Option<&str>| Constraints { namespace: namespace.map(str::to_owned), ..Constraints::default() };
-        let values = vec![
-            Setting { value: 5.into(), constraints: at(None) },
-            Setting { value: "7s".into(), constraints: at(Some("orders")) },
-        ];
-        assert_eq!(shown(Some(&values)), "5, \"7s\" (namespace orders)");
-        assert_eq!(shown(None), "not set");
+    fn the_values_that_differ_are_shown_with_their_places() {
+        let settings = |values: &[(u64, Option<&str>)]| -> Settings {
+            let setting = |(value, namespace): &(u64, Option<&str>)| Setting {
+                value: (*value).into(),
+                constraints: Constraints { namespace: namespace.map(str::to_owned), ..Constraints::default() },
+            };
+            [("key", values.iter().map(setting).collect())].into()
+        };
+        let told = |before: &[_], after: &[_]| {
+            let (before, after) = (settings(before), settings(after));
+            let (before, after) = (by_place(&before, "key"), by_place(&after, "key"));
+            format!("{} -> {}", shown(&before, &after), shown(&after, &before))
+        };
+        let (all, orders) = ((5, None), (7, Some("orders")));
+        assert_eq!(told(&[], &[all, orders]), "not set -> 5, 7 (namespace orders)");
+        assert_eq!(told(&[all, orders], &[all, (8, Some("orders"))]), "7 (namespace orders) -> 8 (namespace orders)");
+        assert_eq!(told(&[all, orders], &[orders]), "5 -> not set");
+        assert_eq!(told(&[all], &[(6, None), all]), "5 -> 6");
     }
 }
