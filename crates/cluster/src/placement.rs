@@ -26,7 +26,13 @@ impl ShardMap {
     }
 
     pub(crate) fn cells(&self, shard: ShardId) -> Option<CellRange> {
-        self.shards.iter().find(|(id, _)| *id == shard).map(|(_, cells)| *cells)
+        self.shards.binary_search_by_key(&shard, |(id, _)| *id).ok().map(|at| self.shards[at].1)
+    }
+
+    /// Those that have any of these cells.
+    pub(crate) fn shards_in(&self, cells: CellRange) -> impl Iterator<Item = ShardId> {
+        let first = self.shards.partition_point(|(_, range)| range.end <= cells.start);
+        self.shards[first..].iter().take_while(move |(_, range)| range.start < cells.end).map(|(shard, _)| *shard)
     }
 
     pub(crate) fn shard_of(&self, cell: Cell) -> ShardId {
@@ -85,8 +91,18 @@ mod tests {
             assert_eq!(map.shards().len(), count as usize);
             for &(shard, range) in map.shards() {
                 assert!(range.cells().all(|cell| map.shard_of(cell) == shard));
+                assert_eq!(map.cells(shard), Some(range));
+                assert!(map.shards_in(range).eq([shard]));
             }
+            assert_eq!(map.cells(ShardId(count + 1)), None);
         }
+    }
+
+    #[test]
+    fn cells_are_in_all_shards_that_they_overlap() {
+        let shards = |start, end| ShardMap::even(4).shards_in(CellRange { start, end }).map(|shard| shard.0).collect();
+        let found: [Vec<u32>; 3] = [shards(1023, 1025), shards(1500, 1501), shards(0, 4096)];
+        assert_eq!(found, [vec![1, 2], vec![2], vec![1, 2, 3, 4]]);
     }
 
     fn partition(queue: u32) -> PartitionKey {

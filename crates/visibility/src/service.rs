@@ -5,6 +5,7 @@
 //!              └─▶ share: from the index; while that is being built, from every row
 //! ```
 
+use std::collections::BTreeMap;
 use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::time::Duration;
@@ -119,9 +120,9 @@ impl Service {
     }
 
     async fn gathered(&self, router: &Router, asked: &Asked, request: &VisibilityRequest) -> Result<Vec<Share>, Error> {
-        let all = router.shards();
+        let all: BTreeMap<ShardId, CellRange> = router.shards().into_iter().collect();
         let part = |shards: &[ShardId]| {
-            let cells = all.iter().filter(|(shard, _)| shards.contains(shard)).map(|(_, cells)| *cells);
+            let cells = shards.iter().map(|shard| all[shard]);
             Asked { cells: cells.collect(), ..asked.clone() }
         };
         let cover = router.cover();

@@ -1,6 +1,6 @@
 //! Lists and counts: any node takes a request and asks others for their shares of the answer.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use api::Error;
 use api::internal::frame::Body;
@@ -100,11 +100,8 @@ impl Router {
     }
 
     fn shards_in(&self, cells: &[CellRange]) -> impl Iterator<Item = ShardId> {
-        let shards = self.inner.replicas.map.shards().iter();
-        let asked = shards
-            .filter(|(_, found)| cells.iter().any(|asked| asked.start < found.end && found.start < asked.end))
-            .map(|(shard, _)| *shard);
-        asked.collect::<Vec<_>>().into_iter()
+        let asked = cells.iter().flat_map(|cells| self.inner.replicas.map.shards_in(*cells));
+        asked.collect::<BTreeSet<_>>().into_iter()
     }
 
     /// Resolves when everything that this node, as a leader, has answered for in these cells
