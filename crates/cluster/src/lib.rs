@@ -43,7 +43,7 @@ pub use dynamic::{
 };
 pub use features::{Feature, PROTOCOL_VERSIONS};
 pub use join::Join;
-pub use namespace::{Namespace, NamespaceChange, Namespaces, SYSTEM_NAMESPACE};
+pub use namespace::{Namespace, NamespaceChange, NamespacePage, Namespaces, SYSTEM_NAMESPACE};
 pub use node::{Config, Member, Node, NodeError};
 pub use operators::{Membership, PlacedNode, PlacedShard, Placement, PlannedMove, Standing};
 pub use replicas::Hosted;
@@ -53,7 +53,7 @@ pub use service::{AdminService, FusedTask, HistoryService, MatchingService, Poll
 pub use stall::Stall;
 pub use steward::Replication;
 pub use storage::SpaceLevel;
-pub use task_queue::TaskQueueSettings;
+pub use task_queue::{TaskQueueName, TaskQueueSettings};
 pub use waiting::{FoundError, Founding};
 
 use services::Services;

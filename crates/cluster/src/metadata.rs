@@ -10,7 +10,7 @@ use std::sync::{Arc, RwLock};
 
 use base::ShardId;
 use storage::{Batch, Kv};
-use tokio::sync::watch;
+use tokio::sync::{broadcast, watch};
 
 /// Messages of `proto/perpetuo/cluster/v1`.
 pub(crate) mod proto {
@@ -24,10 +24,13 @@ pub(crate) use roster::{joined, keep_joined, keep_roster, roster};
 pub(crate) use table::{LoadError, Table, check_directory, directory, put_node};
 
 use crate::dynamic::{self, Layer};
-use crate::{Namespace, TaskQueueSettings};
+use crate::{Namespace, TaskQueueName, TaskQueueSettings};
 
 /// The metadata group.
 pub(crate) const GROUP: ShardId = ShardId(0);
+
+/// Changes of task queues that wait for who follows them. One who has missed any has to look at all queues.
+const QUEUE_CHANGES_MAX: usize = 256;
 
 /// The `[start, end)` of everything that group 0 replicates. Cells end at `0x0fff`.
 pub(crate) fn key_range() -> (Vec<u8>, Vec<u8>) {
@@ -39,6 +42,7 @@ pub(crate) struct Registry {
     table: RwLock<Table>,
     /// Counts changes of the copy.
     version: watch::Sender<u64>,
+    queue_changes: broadcast::Sender<TaskQueueName>,
     pub(crate) dynamic: dynamic::Layers,
 }
 
@@ -46,15 +50,22 @@ impl Registry {
     pub(crate) fn load(kv: &dyn Kv) -> Result<Arc<Self>, LoadError> {
         let table = Table::load(kv)?;
         let dynamic = dynamic::Layers::of_cluster(table.dynamic());
-        Ok(Arc::new(Self { table: RwLock::new(table), version: watch::Sender::new(0), dynamic }))
+        let (version, queue_changes) = (watch::Sender::new(0), broadcast::Sender::new(QUEUE_CHANGES_MAX));
+        Ok(Arc::new(Self { table: RwLock::new(table), version, queue_changes, dynamic }))
     }
 
     /// Takes over what was applied to the KV.
     pub(crate) fn apply(&self, batch: &Batch) {
         let mut table = self.table.write().expect("no panic while held");
-        table.apply(batch);
-        self.dynamic.set(Layer::Cluster, table.dynamic());
+        let touched = table.apply(batch);
+        if touched.dynamic {
+            self.dynamic.set(Layer::Cluster, table.dynamic());
+        }
         drop(table);
+        for queue in touched.task_queues {
+            // Nobody follows them yet while the node starts.
+            let _ = self.queue_changes.send(queue);
+        }
         self.version.send_modify(|version| *version += 1);
     }
 
@@ -76,8 +87,8 @@ impl Registry {
         self.read(|table| table.task_queue(namespace_id, name).cloned())
     }
 
-    pub(crate) fn list(&self) -> Vec<Arc<Namespace>> {
-        self.read(|table| table.namespaces().cloned().collect())
+    pub(crate) fn queue_changes(&self) -> broadcast::Receiver<TaskQueueName> {
+        self.queue_changes.subscribe()
     }
 
     pub(crate) fn version(&self) -> watch::Receiver<u64> {

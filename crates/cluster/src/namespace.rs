@@ -1,5 +1,6 @@
 //! Namespaces: facts of group 0, with a copy on every node.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use bytes::Bytes;
 use prost::Message;
 use temporalio_protos::temporal::api::enums::v1::NamespaceState;
 use temporalio_protos::temporal::api::namespace::v1::NamespaceConfig;
-use tokio::sync::watch;
+use tokio::sync::{broadcast, watch};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::metadata::proto::metadata_request::Change;
@@ -19,7 +20,10 @@ use crate::metadata::proto::{
 };
 use crate::metadata::{self, Registry, to_record};
 use crate::router::Repeat;
-use crate::{Constraints, Dynamic, Feature, Layer, Router, Setting, Settings, TaskQueueSettings, dynamic, task_queue};
+use crate::{
+    Constraints, Dynamic, Feature, Layer, Router, Setting, Settings, TaskQueueName, TaskQueueSettings, dynamic,
+    task_queue,
+};
 
 /// The server's own, which nobody can delete.
 pub const SYSTEM_NAMESPACE: &str = "temporal-system";
@@ -54,6 +58,16 @@ pub enum NamespaceChange {
     Update { namespace: Namespace, version: u64 },
 }
 
+/// Which namespaces are asked for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct NamespacePage<'a> {
+    /// Empty: from the first.
+    pub after_id: &'a str,
+    /// At most.
+    pub size: usize,
+    pub deleted_too: bool,
+}
+
 /// The local copy, and the way to change it. Cheap to clone.
 #[derive(Clone)]
 pub struct Namespaces {
@@ -76,10 +90,30 @@ impl Namespaces {
         self.registry.by_id(id)
     }
 
-    /// All namespaces, ordered by id.
+    /// A cluster is born with namespaces: a node that knows of none has only just started.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.registry.read(|table| table.namespaces_after("").next().is_none())
+    }
+
+    /// All namespaces, ordered by id. There may be very many: this is not for requests.
     #[must_use]
     pub fn list(&self) -> Vec<Arc<Namespace>> {
-        self.registry.list()
+        self.page(NamespacePage { after_id: "", size: usize::MAX, deleted_too: true })
+    }
+
+    /// Ordered by id.
+    #[must_use]
+    pub fn page(&self, page: NamespacePage<'_>) -> Vec<Arc<Namespace>> {
+        let is_wanted = |namespace: &&Arc<Namespace>| page.deleted_too || namespace.state != NamespaceState::Deleted;
+        self.registry
+            .read(|table| table.namespaces_after(page.after_id).filter(is_wanted).take(page.size).cloned().collect())
+    }
+
+    /// The ids of those that are deleted, and not yet removed.
+    #[must_use]
+    pub fn deleted(&self) -> BTreeSet<String> {
+        self.registry.read(|table| table.deleted_namespaces().clone())
     }
 
     /// Counts the changes of the local copy.
@@ -110,6 +144,12 @@ impl Namespaces {
     #[must_use]
     pub fn task_queue(&self, namespace_id: &str, name: &str) -> Option<Arc<TaskQueueSettings>> {
         self.registry.task_queue(namespace_id, name)
+    }
+
+    /// Names each queue whose settings have changed, once they are here. Who lags has to look at all.
+    #[must_use]
+    pub fn task_queue_changes(&self) -> broadcast::Receiver<TaskQueueName> {
+        self.registry.queue_changes()
     }
 
     /// Replaces the settings of a task queue if their version is still `version`, 0 for

@@ -28,14 +28,28 @@ pub struct TaskQueueSettings {
     pub version: u64,
 }
 
-pub(crate) type Settings = BTreeMap<(String, String), std::sync::Arc<TaskQueueSettings>>;
+/// Which queue. Ordered by namespace, and then by name.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct TaskQueueName {
+    pub namespace_id: String,
+    pub name: String,
+}
+
+impl TaskQueueName {
+    #[must_use]
+    pub fn new(namespace_id: &str, name: &str) -> Self {
+        Self { namespace_id: namespace_id.to_owned(), name: name.to_owned() }
+    }
+}
+
+pub(crate) type Settings = BTreeMap<TaskQueueName, std::sync::Arc<TaskQueueSettings>>;
 
 /// What to write for an update; an update that was made already is made again without harm.
 pub(crate) fn decide(settings: &Settings, update: UpdateTaskQueue) -> Result<TaskQueueRecord, Error> {
     let UpdateTaskQueue { task_queue, version } = update;
     let record = task_queue.ok_or_else(|| Error::InvalidArgument("Task queue is not set.".to_owned()))?;
     let record = TaskQueueRecord { version: version.saturating_add(1), ..record };
-    let stored = settings.get(&(record.namespace_id.clone(), record.name.clone()));
+    let stored = settings.get(&TaskQueueName::new(&record.namespace_id, &record.name));
     let stored_version = stored.map_or(0, |stored| stored.version);
     if stored_version != version && stored.is_none_or(|stored| to_record(stored) != record) {
         return Err(Error::FailedPrecondition("Task queue was changed by someone else.".to_owned()));

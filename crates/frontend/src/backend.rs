@@ -10,7 +10,9 @@ use api::internal::{
 use archive::Archives;
 use async_trait::async_trait;
 use base::{Cell, NodeId, ShardId};
-use cluster::{DiskShortage, Dynamic, Feature, Namespace, NamespaceChange, Namespaces, Router, TaskQueueSettings};
+use cluster::{
+    DiskShortage, Dynamic, Feature, Namespace, NamespaceChange, NamespacePage, Namespaces, Router, TaskQueueSettings,
+};
 use tokio::time::Instant;
 
 use crate::counted;
@@ -57,9 +59,11 @@ pub trait Backend: Send + Sync + 'static {
 
     fn namespace_by_name(&self, name: &str) -> Option<Arc<Namespace>>;
     fn namespace_by_id(&self, id: &str) -> Option<Arc<Namespace>>;
-    /// All namespaces, ordered by id.
-    fn namespaces(&self) -> Vec<Arc<Namespace>>;
-    /// Resolves when there are any: a node that has just joined has still to hear of them.
+    /// Ordered by id.
+    fn namespaces(&self, page: NamespacePage<'_>) -> Vec<Arc<Namespace>>;
+    /// A cluster is born with namespaces, but a node that has just joined has still to hear of them.
+    fn knows_namespaces(&self) -> bool;
+    /// Resolves when it does.
     async fn has_namespaces(&self) {}
     async fn change_namespace(&self, change: NamespaceChange, deadline: Instant) -> Result<(), Error>;
 
@@ -158,13 +162,17 @@ impl Backend for ClusterBackend {
         self.namespaces.by_id(id)
     }
 
-    fn namespaces(&self) -> Vec<Arc<Namespace>> {
-        self.namespaces.list()
+    fn namespaces(&self, page: NamespacePage<'_>) -> Vec<Arc<Namespace>> {
+        self.namespaces.page(page)
+    }
+
+    fn knows_namespaces(&self) -> bool {
+        !self.namespaces.is_empty()
     }
 
     async fn has_namespaces(&self) {
         let mut version = self.namespaces.version();
-        while self.namespaces.list().is_empty() && version.changed().await.is_ok() {}
+        while self.namespaces.is_empty() && version.changed().await.is_ok() {}
     }
 
     async fn change_namespace(&self, change: NamespaceChange, deadline: Instant) -> Result<(), Error> {

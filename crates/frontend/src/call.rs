@@ -198,7 +198,7 @@ where
     };
     match request.scope(&call) {
         Ok(scope) => if_admitted(call, |call| boxed(|| handler(call, scope, request))),
-        Err(Error::Unavailable(_)) if call.backend().namespaces().is_empty() => Box::pin(async move {
+        Err(Error::Unavailable(_)) if !call.backend().knows_namespaces() => Box::pin(async move {
             let heard = call.backend().has_namespaces();
             // If it does not hear of them, the call says so once more.
             let _ = timeout_at(call.deadline.min(Instant::now() + STARTING_MAX), heard).await;
@@ -295,7 +295,7 @@ fn by_name(call: &Call, name: &str) -> Result<Arc<Namespace>, Error> {
 /// A cluster is born with namespaces. A node that knows of none has only just started,
 /// and may not say what there is.
 pub(crate) fn no_such_namespace(call: &Call, name: &str) -> Error {
-    if call.backend().namespaces().is_empty() {
+    if !call.backend().knows_namespaces() {
         return Error::Unavailable("the node is starting and knows no namespace yet".to_owned());
     }
     Error::NamespaceNotFound(name.to_owned())

@@ -28,7 +28,7 @@ pub(crate) fn demand(feature: Feature, backend: &dyn Backend) -> Result<(), Erro
     if backend.has_feature(feature) {
         return Ok(());
     }
-    if backend.namespaces().is_empty() {
+    if !backend.knows_namespaces() {
         // A cluster is born with namespaces, and with all that its founders know.
         return Err(Error::Unavailable("the node is starting and does not know yet what is switched on".to_owned()));
     }

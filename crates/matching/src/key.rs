@@ -1,6 +1,9 @@
 //! Which partition, as an ordered map key.
 
+use std::collections::BTreeMap;
+
 use api::internal::{PartitionKey, TaskKind};
+use cluster::TaskQueueName;
 use temporalio_protos::temporal::api::enums::v1::TaskQueueType;
 
 /// [`PartitionKey`] with an order; equal keys mean the same partition.
@@ -47,5 +50,61 @@ impl From<PartitionKey> for Key {
         let activity = key.kind() == TaskKind::Activity;
         let PartitionKey { namespace_id, task_queue, partition, sticky, .. } = key;
         Self { namespace_id, task_queue, activity, sticky, partition }
+    }
+}
+
+/// Those of a queue that is not sticky, without a look at those of others.
+pub(crate) fn of_queue<T>(all: &BTreeMap<Key, T>, queue: &TaskQueueName) -> Vec<Key> {
+    let key = |activity, partition| Key {
+        activity,
+        sticky: false,
+        partition,
+        task_queue: queue.name.clone(),
+        namespace_id: queue.namespace_id.clone(),
+    };
+    let mut found = Vec::new();
+    for activity in [false, true] {
+        let mut next = Some(0);
+        while let Some(partition) = next {
+            let wanted = key(activity, partition);
+            next = match all.range(&wanted..).next().map(|(first, _)| first) {
+                Some(first) if first.activity != activity || first.sticky => None,
+                // The numbers between are of no queue.
+                Some(first) if first.partition > partition => Some(first.partition),
+                Some(first) => {
+                    found.extend((*first == wanted).then_some(wanted));
+                    partition.checked_add(1)
+                }
+                None => None,
+            };
+        }
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_keys_of_a_queue_are_found_among_any_others() {
+        let key = |activity, sticky, partition, namespace_id: &str, task_queue: &str| Key {
+            activity,
+            sticky,
+            partition,
+            task_queue: task_queue.to_owned(),
+            namespace_id: namespace_id.to_owned(),
+        };
+        let own = [(false, 0), (false, 3), (true, 0), (true, 1), (true, u32::MAX)];
+        let mut keys = own.map(|(activity, partition)| key(activity, false, partition, "n", "q")).to_vec();
+        keys.extend([key(false, true, 0, "n", "q"), key(false, false, 0, "o", "q"), key(true, false, 1, "m", "q")]);
+        keys.extend([key(false, false, 3, "n", "p"), key(false, false, 2, "n", "r"), key(true, false, 0, "n", "r")]);
+        for subset in 0..1 << keys.len() {
+            let chosen = |keys: &[Key]| -> Vec<Key> {
+                keys.iter().enumerate().filter(|(at, _)| subset >> at & 1 == 1).map(|(_, key)| key.clone()).collect()
+            };
+            let all = chosen(&keys).into_iter().map(|key| (key, ())).collect();
+            assert_eq!(of_queue(&all, &TaskQueueName::new("n", "q")), chosen(&keys[..own.len()]));
+        }
     }
 }

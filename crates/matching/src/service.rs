@@ -16,15 +16,16 @@ use api::internal::{
 use async_trait::async_trait;
 use base::{Clock, Entropy, NodeId, cell_of};
 use bytes::Bytes;
-use cluster::{FusedTask, MatchingService, Poll, Reservation};
+use cluster::{FusedTask, MatchingService, Poll, Reservation, TaskQueueName};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use prost::Message;
+use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{Notify, mpsc};
 use tokio::time::{Instant, MissedTickBehavior, sleep_until};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
-use crate::key::Key;
+use crate::key::{self, Key};
 use crate::matcher::{Input, PollerId};
 use crate::poll::Polling;
 use crate::registry::{Bounds, Registry};
@@ -137,10 +138,11 @@ impl Service {
                     telling.extend(now.difference(&live).map(|node| self.handle.tell_gone_workers(*node)));
                     live = now;
                 }
-                changed = settings.changed(), if settings_live => {
-                    settings_live = changed.is_ok();
-                    self.handle.reconfigure();
-                }
+                changed = settings.recv(), if settings_live => match changed {
+                    Ok(queue) => self.handle.reconfigure(Some(&queue)),
+                    Err(RecvError::Lagged(_)) => self.handle.reconfigure(None),
+                    Err(RecvError::Closed) => settings_live = false,
+                },
                 () = self.handle.inner.wake_sooner.notified() => {}
                 () = sleep_until(wake.unwrap_or_else(Instant::now)), if wake.is_some() => self.handle.wake_due(),
                 _ = sweep.tick() => self.handle.sweep(),
@@ -345,11 +347,14 @@ impl Handle {
         }
     }
 
-    /// Operators may have set other rates.
-    fn reconfigure(&self) {
+    /// Operators may have set other rates: for this queue, or else for any.
+    fn reconfigure(&self, queue: Option<&TaskQueueName>) {
         let now = self.now();
         let mut state = self.lock();
-        let keys: Vec<Key> = state.partitions.keys().cloned().collect();
+        let keys = match queue {
+            Some(queue) => key::of_queue(&state.partitions, queue),
+            None => state.partitions.keys().cloned().collect(),
+        };
         let mut unsettled = Vec::new();
         for key in keys {
             let api = self.inner.api_rate(&key);

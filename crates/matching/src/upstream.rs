@@ -6,10 +6,10 @@ use api::Error;
 use api::internal::{HistoryRequest, HistoryResponse, MatchingRequest, MatchingResponse, PartitionKey, TaskKind};
 use async_trait::async_trait;
 use base::NodeId;
-use cluster::{Namespaces, PartitionOwner, Place, Router, TaskType};
+use cluster::{Namespaces, PartitionOwner, Place, Router, TaskQueueName, TaskType};
 use temporalio_protos::temporal::api::enums::v1::TaskQueueType;
 use temporalio_protos::temporal::api::taskqueue::v1::TaskQueueConfig;
-use tokio::sync::watch;
+use tokio::sync::{broadcast, watch};
 use tokio::time::Instant;
 
 /// The shards, who owns which partition, and what operators set.
@@ -39,8 +39,8 @@ pub trait Upstream: Send + Sync + 'static {
     /// What operators set for a queue.
     fn queue_config(&self, namespace_id: &str, task_queue: &str, kind: TaskQueueType) -> Option<TaskQueueConfig>;
 
-    /// Changes when operators may have set something.
-    fn settings(&self) -> watch::Receiver<u64>;
+    /// Names the queues for which operators may have set something. Who lags has to look at all.
+    fn settings(&self) -> broadcast::Receiver<TaskQueueName>;
 
     /// How long polls of a queue wait, where operators have said so.
     fn long_poll(&self, namespace: &str, partition: &PartitionKey) -> Option<Duration>;
@@ -96,8 +96,8 @@ impl Upstream for ClusterUpstream {
         settings.config_by_type.get(&(kind as i32)).cloned()
     }
 
-    fn settings(&self) -> watch::Receiver<u64> {
-        self.namespaces.version()
+    fn settings(&self) -> broadcast::Receiver<TaskQueueName> {
+        self.namespaces.task_queue_changes()
     }
 
     fn long_poll(&self, namespace: &str, partition: &PartitionKey) -> Option<Duration> {

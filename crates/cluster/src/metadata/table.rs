@@ -16,7 +16,8 @@
 //! ```
 //! Table ids are never reused.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 use std::sync::Arc;
 
 use api::Error;
@@ -33,7 +34,7 @@ use super::proto::{
 };
 use super::{from_record, to_record};
 use crate::placement::{ShardMap, record};
-use crate::{Namespace, TaskQueueSettings, about, dynamic, task_queue};
+use crate::{Namespace, TaskQueueName, TaskQueueSettings, about, dynamic, task_queue};
 
 const PREFIX: [u8; 2] = [0xF0, 0x00];
 const CLUSTER: u8 = 1;
@@ -63,11 +64,30 @@ pub(crate) struct Table {
     cluster: Option<ClusterRecord>,
     by_id: BTreeMap<String, Arc<Namespace>>,
     by_name: BTreeMap<String, Arc<Namespace>>,
+    /// The ids of those that are deleted, and not yet removed.
+    deleted: BTreeSet<String>,
     shards: BTreeMap<u32, ShardRecord>,
     task_queues: task_queue::Settings,
     nodes: BTreeMap<u64, NodeRecord>,
     dynamic: BTreeMap<String, DynamicRecord>,
     placement: PlacementRecord,
+}
+
+/// What a batch has touched, of all that is too much to be looked through with each.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub(crate) struct Touched {
+    pub(crate) dynamic: bool,
+    pub(crate) task_queues: Vec<TaskQueueName>,
+}
+
+impl Touched {
+    fn note(&mut self, key: &[u8]) {
+        match key.strip_prefix(&PREFIX) {
+            Some([DYNAMIC, ..]) => self.dynamic = true,
+            Some([TASK_QUEUE, rest @ ..]) => self.task_queues.extend(task_queue_of(rest)),
+            _ => {}
+        }
+    }
 }
 
 /// What a change writes.
@@ -117,23 +137,34 @@ impl Table {
                     return Err(LoadError::Row(key));
                 }
             }
-            scan.start = std::ops::Bound::Excluded(last);
+            scan.start = Bound::Excluded(last);
         }
     }
 
-    pub(crate) fn apply(&mut self, batch: &Batch) {
+    pub(crate) fn apply(&mut self, batch: &Batch) -> Touched {
+        let mut touched = Touched::default();
         for op in &batch.ops {
             match op {
                 Op::Put { key, value } => {
+                    touched.note(key);
                     if !self.put(key, value) {
                         // The row is safe in the KV; a node of the right version reads it.
                         tracing::error!(?key, "metadata row is damaged or of a later version");
                     }
                 }
-                Op::Delete { key } => self.delete(key),
-                Op::DeleteRange { start, end } => self.delete_range(start, end),
+                Op::Delete { key } => {
+                    touched.note(key);
+                    self.delete(key);
+                }
+                Op::DeleteRange { start, end } => {
+                    for key in self.keys(start, end) {
+                        touched.note(&key);
+                        self.delete(&key);
+                    }
+                }
             }
         }
+        touched
     }
 
     pub(crate) fn cluster(&self) -> Option<&ClusterRecord> {
@@ -148,8 +179,13 @@ impl Table {
         self.by_name.get(name)
     }
 
-    pub(crate) fn namespaces(&self) -> impl Iterator<Item = &Arc<Namespace>> {
-        self.by_id.values()
+    /// Those whose id comes after this one, in the order of their ids. No id is empty.
+    pub(crate) fn namespaces_after(&self, id: &str) -> impl Iterator<Item = &Arc<Namespace>> {
+        self.by_id.range::<str, _>((Bound::Excluded(id), Bound::Unbounded)).map(|(_, namespace)| namespace)
+    }
+
+    pub(crate) fn deleted_namespaces(&self) -> &BTreeSet<String> {
+        &self.deleted
     }
 
     /// What to write for a change; `None` when it is there already, so that a caller who
@@ -187,7 +223,7 @@ impl Table {
         match row {
             Row::Namespace(record) => self.by_id(&record.id).is_some_and(|stored| to_record(stored) == **record),
             Row::NoNamespace(id) => {
-                self.by_id(id).is_none() && !self.task_queues.keys().any(|(namespace_id, _)| namespace_id == id)
+                self.by_id(id).is_none() && self.task_queues_from(id).next().is_none_or(|next| next.namespace_id != *id)
             }
             Row::TaskQueue(record) => self
                 .task_queue(&record.namespace_id, &record.name)
@@ -298,7 +334,12 @@ impl Table {
     }
 
     pub(crate) fn task_queue(&self, namespace_id: &str, name: &str) -> Option<&Arc<TaskQueueSettings>> {
-        self.task_queues.get(&(namespace_id.to_owned(), name.to_owned()))
+        self.task_queues.get(&TaskQueueName::new(namespace_id, name))
+    }
+
+    /// Those of this namespace and of all later ones, in the order of their keys.
+    fn task_queues_from(&self, namespace_id: &str) -> impl Iterator<Item = &TaskQueueName> {
+        self.task_queues.range(TaskQueueName::new(namespace_id, "")..).map(|(queue, _)| queue)
     }
 
     fn register(&self, record: NamespaceRecord) -> Result<NamespaceRecord, Error> {
@@ -350,13 +391,18 @@ impl Table {
 
     fn put_task_queue(&mut self, record: TaskQueueRecord) {
         let settings = task_queue::from_record(record);
-        let key = (settings.namespace_id.as_str().to_owned(), settings.name.clone());
+        let key = TaskQueueName::new(settings.namespace_id.as_str(), &settings.name);
         self.task_queues.insert(key, Arc::new(settings));
     }
 
     fn put_namespace(&mut self, namespace: Namespace) {
         let namespace = Arc::new(namespace);
         let id = namespace.id.as_str().to_owned();
+        if namespace.state == NamespaceState::Deleted {
+            self.deleted.insert(id.clone());
+        } else {
+            self.deleted.remove(&id);
+        }
         if let Some(older) = self.by_id.insert(id, Arc::clone(&namespace)) {
             self.by_name.remove(&older.name);
         }
@@ -372,6 +418,7 @@ impl Table {
                     && let Some(gone) = self.by_id.remove(id)
                 {
                     self.by_name.remove(&gone.name);
+                    self.deleted.remove(id);
                 }
             }
             Some([SHARD, id @ ..]) => {
@@ -380,10 +427,8 @@ impl Table {
                 }
             }
             Some([TASK_QUEUE, rest @ ..]) => {
-                if let Some((namespace_id, name)) =
-                    std::str::from_utf8(rest).ok().and_then(|rest| rest.split_once('\0'))
-                {
-                    self.task_queues.remove(&(namespace_id.to_owned(), name.to_owned()));
+                if let Some(queue) = task_queue_of(rest) {
+                    self.task_queues.remove(&queue);
                 }
             }
             Some([NODE, id @ ..]) => {
@@ -396,16 +441,20 @@ impl Table {
         }
     }
 
-    fn delete_range(&mut self, start: &Bytes, end: &Bytes) {
+    /// Those in `[start, end)`. Namespaces and task queues are many, and not looked at if they are outside of it.
+    fn keys(&self, start: &Bytes, end: &Bytes) -> Vec<Bytes> {
         let mut keys = vec![key(CLUSTER, &[]), key(PLACEMENT, &[])];
-        keys.extend(self.by_id.keys().map(|id| key(NAMESPACE, id.as_bytes())));
         keys.extend(self.shards.keys().map(|id| key(SHARD, &id.to_be_bytes())));
-        keys.extend(self.task_queues.keys().map(|(namespace_id, name)| task_queue_key(namespace_id, name)));
         keys.extend(self.nodes.keys().map(|id| key(NODE, &id.to_be_bytes())));
         keys.extend(self.dynamic.keys().map(|name| key(DYNAMIC, name.as_bytes())));
-        for key in keys.into_iter().filter(|key| start <= key && key < end) {
-            self.delete(&key);
+        if *start < key(NAMESPACE + 1, &[]) {
+            keys.extend(self.by_id.keys().map(|id| key(NAMESPACE, id.as_bytes())));
         }
+        let first = start.strip_prefix(&*key(TASK_QUEUE, &[])).and_then(task_queue_of);
+        let queues = self.task_queues_from(first.as_ref().map_or("", |first| &first.namespace_id));
+        keys.extend(queues.map(|queue| task_queue_key(&queue.namespace_id, &queue.name)).take_while(|key| key < end));
+        keys.retain(|key| start <= key && key < end);
+        keys
     }
 }
 
@@ -474,6 +523,12 @@ pub(crate) fn check_directory(kv: &dyn Kv, mine: &DirectoryRecord) -> Result<(),
 /// Namespace ids contain no zero byte, so that no two queues share a key.
 fn task_queue_key(namespace_id: &str, name: &str) -> Bytes {
     key(TASK_QUEUE, &[namespace_id.as_bytes(), &[0], name.as_bytes()].concat())
+}
+
+/// From what follows the table id in its key.
+fn task_queue_of(rest: &[u8]) -> Option<TaskQueueName> {
+    let (namespace_id, name) = std::str::from_utf8(rest).ok()?.split_once('\0')?;
+    Some(TaskQueueName::new(namespace_id, name))
 }
 
 fn key(table: u8, rest: &[u8]) -> Bytes {

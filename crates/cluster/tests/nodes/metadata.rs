@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use api::Error;
 use base::{NamespaceId, ShardId};
-use cluster::{Namespace, NamespaceChange};
+use cluster::{Namespace, NamespaceChange, NamespacePage, TaskQueueName, TaskQueueSettings};
 use consensus::Role;
 use temporalio_protos::temporal::api::enums::v1::NamespaceState;
 
@@ -52,6 +52,41 @@ async fn a_change_through_any_node_is_known_on_all_and_survives() {
         node.node.ready().await;
     }
     until("all to know again", || cluster.nodes.values().all(|node| node.node.namespaces().list() == before)).await;
+}
+
+#[tokio::test]
+async fn pages_go_on_behind_an_id_and_skip_what_is_deleted() {
+    let cluster = Cluster::start(1).await;
+    let namespaces = cluster.at(1).node.namespaces();
+    // The ids of the others are UUIDs, and come first.
+    for (id, state) in
+        [("x1", NamespaceState::Registered), ("x2", NamespaceState::Deleted), ("x3", NamespaceState::Deprecated)]
+    {
+        namespaces
+            .change(NamespaceChange::Register(Namespace { state, ..namespace(id, id) }), deadline())
+            .await
+            .unwrap();
+    }
+    let page = |after_id, size, deleted_too| {
+        let page = namespaces.page(NamespacePage { after_id, size, deleted_too });
+        page.iter().map(|namespace| namespace.name.as_str()).collect::<Vec<_>>().join(" ")
+    };
+    assert_eq!([page("x", 2, true), page("x", 2, false)], ["x1 x2", "x1 x3"]);
+    assert_eq!([page("x1", 9, true), page("x3", 9, true)], ["x2 x3", ""]);
+    assert!(namespaces.deleted().iter().eq(["x2"]));
+}
+
+#[tokio::test]
+async fn every_node_is_told_which_queue_has_other_settings() {
+    let cluster = Cluster::start(2).await;
+    let (here, there) = (cluster.at(1).node.namespaces(), cluster.at(2).node.namespaces());
+    let mut changes = there.task_queue_changes();
+    let namespace_id = here.by_name("default").unwrap().id.clone();
+    let settings = TaskQueueSettings { namespace_id, name: "q".into(), config_by_type: [].into(), version: 0 };
+    here.update_task_queue(&settings, 0, deadline()).await.unwrap();
+    let told = tokio::time::timeout_at(deadline(), changes.recv()).await.unwrap().unwrap();
+    assert_eq!(told, TaskQueueName::new(settings.namespace_id.as_str(), "q"));
+    assert_eq!(there.task_queue(&told.namespace_id, "q").unwrap().version, 1);
 }
 
 #[tokio::test]

@@ -90,13 +90,11 @@ pub(super) async fn list(call: Call, (): (), request: ListNamespacesRequest) -> 
     };
     // The token is the last id of the page before, which stays a good place to go on
     // from even when that namespace is gone.
-    let after =
+    let after_id =
         std::str::from_utf8(&request.next_page_token).map_err(|_| validate::invalid("Invalid NextPageToken."))?;
     let deleted_too = request.namespace_filter.is_some_and(|filter| filter.include_deleted);
-    let mut found = call.backend().namespaces();
-    found.retain(|namespace| {
-        namespace.id.as_str() > after && (deleted_too || namespace.state != NamespaceState::Deleted)
-    });
+    // One more tells whether there is another page.
+    let mut found = call.backend().namespaces(cluster::NamespacePage { after_id, size: page + 1, deleted_too });
     let more = found.len() > page;
     found.truncate(page);
     let last = found.last().map(|namespace| namespace.id.as_str().as_bytes().to_vec());

@@ -184,10 +184,18 @@ impl Backend for Fake {
         self.namespaces.lock().unwrap().iter().find(|namespace| namespace.id.as_str() == id).cloned()
     }
 
-    fn namespaces(&self) -> Vec<Arc<Namespace>> {
+    fn namespaces(&self, page: cluster::NamespacePage<'_>) -> Vec<Arc<Namespace>> {
         let mut list = self.namespaces.lock().unwrap().clone();
+        list.retain(|one| {
+            one.id.as_str() > page.after_id && (page.deleted_too || one.state != NamespaceState::Deleted)
+        });
         list.sort_by(|a, b| a.id.cmp(&b.id));
+        list.truncate(page.size);
         list
+    }
+
+    fn knows_namespaces(&self) -> bool {
+        !self.namespaces.lock().unwrap().is_empty()
     }
 
     async fn change_namespace(&self, change: NamespaceChange, _: Instant) -> Result<(), Error> {

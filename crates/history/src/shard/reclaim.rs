@@ -78,17 +78,14 @@ impl Leader {
             return Ok(!self.reclaim.is_idle);
         }
         if self.reclaim.current.is_none() {
-            let all = self.context.namespaces.list();
-            let deleted = all.iter().filter(|namespace| namespace.state == NamespaceState::Deleted);
-            let deleted: Vec<&str> = deleted.map(|namespace| namespace.id.as_str()).collect();
-            self.reclaim.done.retain(|id, _| deleted.contains(&id.as_str()));
-            let Some(id) = deleted.into_iter().find(|id| !self.reclaim.done.contains_key(*id)) else {
+            let deleted = self.context.namespaces.deleted();
+            self.reclaim.done.retain(|id, _| deleted.contains(id));
+            let Some(id) = deleted.into_iter().find(|id| !self.reclaim.done.contains_key(id)) else {
                 self.reclaim.is_idle = true;
                 return Ok(false);
             };
             let (after_seq, scan) = (self.written_seq(), CellScan::new(self.context.cells));
-            self.reclaim.current =
-                Some(Pass { id: id.to_owned(), after_seq, scan, left: Left::Nothing, has_removed: false });
+            self.reclaim.current = Some(Pass { id, after_seq, scan, left: Left::Nothing, has_removed: false });
         }
         let may_read = self.store_has(self.reclaim.current.as_ref().map_or(0, |pass| pass.after_seq));
         let Some(mut pass) = self.reclaim.current.take_if(|_| may_read) else { return Ok(false) };

@@ -28,7 +28,7 @@ use temporalio_protos::temporal::api::workflowservice::v1::{
     DescribeTaskQueueRequest, DescribeTaskQueueResponse, PollActivityTaskQueueRequest, PollActivityTaskQueueResponse,
     PollWorkflowTaskQueueRequest, PollWorkflowTaskQueueResponse, RespondQueryTaskCompletedRequest,
 };
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, broadcast, watch};
 use tokio::task::{JoinHandle, LocalSet};
 
 use super::*;
@@ -60,7 +60,7 @@ struct Shards {
     membership: watch::Sender<u64>,
     /// What an operator set for activities.
     api_rate: Mutex<Option<f32>>,
-    settings: watch::Sender<u64>,
+    settings: broadcast::Sender<TaskQueueName>,
 }
 
 #[async_trait]
@@ -147,7 +147,7 @@ impl Upstream for Shards {
         Some(TaskQueueConfig { queue_rate_limit: Some(limit), ..Default::default() })
     }
 
-    fn settings(&self) -> watch::Receiver<u64> {
+    fn settings(&self) -> broadcast::Receiver<TaskQueueName> {
         self.settings.subscribe()
     }
 }
@@ -183,7 +183,7 @@ async fn with_config<F: Future<Output = ()>>(config: Config, test: impl FnOnce(B
         live: Mutex::default(),
         membership: watch::Sender::new(0),
         api_rate: Mutex::default(),
-        settings: watch::Sender::new(0),
+        settings: broadcast::Sender::new(1),
     });
     config.validate().unwrap();
     let upstream: Arc<dyn Upstream> = Arc::clone(&shards) as _;

@@ -86,7 +86,7 @@ pub(super) fn ready(parts: &Parts, phase: Phase, progress: &Progress) -> Vec<Che
         Check { name, verdict }
     };
     let knows_leader = leader_is_known(*parts.node.metadata_group().role().borrow());
-    let knows_cluster = !parts.node.namespaces().list().is_empty();
+    let knows_cluster = !parts.node.namespaces().is_empty();
     let disk = parts.node.disk_shortage().map_or(Verdict::Good, |shortage| {
         Verdict::Noted(format!("{} bytes are free in {}", shortage.free_bytes, shortage.place))
     });

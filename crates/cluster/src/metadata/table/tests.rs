@@ -79,7 +79,7 @@ fn names_are_unique_and_registering_again_is_harmless() {
         assert!(matches!(write(&mut table, register(id, name)), Err(Error::NamespaceAlreadyExists(_))));
     }
     assert!(matches!(write(&mut table, register("", "x")), Err(Error::InvalidArgument(_))));
-    assert_eq!(table.namespaces().count(), 2);
+    assert_eq!(table.namespaces_after("").count(), 2);
 }
 
 #[test]
@@ -235,9 +235,40 @@ fn nothing_stays_of_a_namespace_that_is_removed() {
     }
     let remove = |id: &str| Change::RemoveNamespace(super::super::proto::RemoveNamespace { id: id.to_owned() });
     assert!(matches!(write(&mut table, remove("10")), Err(Error::FailedPrecondition(_))), "it is in use");
+    assert!(table.deleted_namespaces().iter().eq(["1"]));
     assert_eq!(write(&mut table, remove("1")), Ok(true));
+    assert!(table.deleted_namespaces().is_empty());
     assert_eq!(write(&mut table, remove("1")), Ok(false), "asked again");
     assert!(table.by_id("1").is_none() && table.by_name("a-deleted").is_none());
     let queues = [("1", "q"), ("1", "r"), ("10", "q")].map(|(id, name)| table.task_queue(id, name).is_some());
     assert_eq!(queues, [false, false, true]);
+}
+
+#[test]
+fn a_batch_tells_the_queues_and_settings_that_it_has_touched() {
+    let (mut table, _) = table(&[namespace("1", "a"), namespace("10", "b"), namespace("2", "c")]);
+    let queue = |namespace_id: &str, name: &str| {
+        let (namespace_id, name) = (namespace_id.into(), name.into());
+        Row::TaskQueue(TaskQueueRecord { namespace_id, name, ..TaskQueueRecord::default() })
+    };
+    let mut apply = |rows: &[Row]| {
+        let mut batch = Batch::default();
+        rows.iter().for_each(|row| row.write(&mut batch));
+        table.apply(&batch)
+    };
+    let touched = |dynamic, queues: &[(&str, &str)]| Touched {
+        dynamic,
+        task_queues: queues.iter().map(|(id, name)| TaskQueueName::new(id, name)).collect(),
+    };
+    let queues = [("1", "q"), ("10", "q"), ("10", "r"), ("2", "q")];
+    assert_eq!(apply(&queues.map(|(id, name)| queue(id, name))), touched(false, &queues));
+    assert_eq!(apply(&[Row::Node(node(2))]), touched(false, &[]));
+    assert_eq!(apply(&[Row::Dynamic(DynamicRecord { key: "k".into(), values: vec![] })]), touched(true, &[]));
+    assert_eq!(apply(&[Row::NoNamespace("10".into())]), touched(false, &queues[1..3]));
+    // An installed snapshot, which has none of them.
+    let mut batch = Batch::default();
+    let (start, end) = super::super::key_range();
+    batch.delete_range(start, end);
+    assert_eq!(table.apply(&batch), touched(true, &[queues[0], queues[3]]));
+    assert_eq!(table, Table::default());
 }

@@ -145,7 +145,7 @@ async fn the_last_poll_sets_the_rate_and_an_operator_overrides_it() {
         assert!(took < 100, "{took}");
         // An operator stops the queue; the poller that waits sees the change of mind.
         *bed.shards.api_rate.lock().unwrap() = Some(0.0);
-        bed.shards.settings.send_replace(1);
+        bed.shards.settings.send(TaskQueueName::new("ns", "q")).unwrap();
         let poll = limited_poll(&bed, Some(50.0));
         pass(20).await;
         assert!(!poll.is_finished());
@@ -154,7 +154,10 @@ async fn the_last_poll_sets_the_rate_and_an_operator_overrides_it() {
         assert_eq!((rate.requests_per_second, rate.rate_limit_source()), (0.0, RateLimitSource::Api));
         assert_eq!(told.config.unwrap().queue_rate_limit.unwrap().metadata.unwrap().reason, "calm");
         *bed.shards.api_rate.lock().unwrap() = None;
-        bed.shards.settings.send_replace(2);
+        // The news of it is lost behind other news.
+        for name in ["q", "other"] {
+            bed.shards.settings.send(TaskQueueName::new("ns", name)).unwrap();
+        }
         assert_ne!(answer(poll).await, "");
     })
     .await;
