@@ -20,9 +20,11 @@ mod segment;
 mod shelf;
 
 mod narrow;
+mod noted;
 mod part;
 mod recent;
 mod select;
+mod spaces;
 mod view;
 
 mod build;
@@ -30,7 +32,6 @@ mod demand;
 mod feed;
 mod upkeep;
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use api::Error;
@@ -45,11 +46,12 @@ pub(crate) use self::view::{Found, View};
 
 use self::build::Building;
 use self::demand::Demand;
-use self::part::Part;
+use self::noted::Noted;
 use self::recent::RecentRow;
 use self::runs::RunName;
 use self::segment::{CELL, ROWS_MAX, RUN_ID, WORKFLOW_ID};
 use self::shelf::Shelf;
+use self::spaces::{Recent, Space, Spaces};
 use crate::rows::{Rows, Run};
 
 /// See [`Inner::head_rows`].
@@ -83,32 +85,15 @@ struct Inbox {
 
 #[derive(Default)]
 struct State {
-    /// By namespace.
-    spaces: BTreeMap<String, Space>,
-    /// For each list of changes in the store, how many rows of heads are there because of it.
-    noted: BTreeMap<u64, usize>,
-    /// One of those lists has a range. A start that finds it there has to build the index anew.
+    spaces: Spaces,
+    noted: Noted,
+    /// One of the lists of changes in the store has a range. A start that finds it there has to build the index anew.
     has_noted_range: bool,
     /// Of the next segment.
     next_segment: u64,
     /// None: complete.
     building: Option<Building>,
     demand: Demand,
-}
-
-/// The executions of one namespace.
-#[derive(Default)]
-struct Space {
-    /// By key of the row.
-    head: BTreeMap<Bytes, Recent>,
-    parts: Vec<Part>,
-}
-
-/// What changed lately.
-struct Recent {
-    row: Arc<RecentRow>,
-    /// By which list of changes.
-    noted: u64,
 }
 
 impl Index {
@@ -167,7 +152,7 @@ impl Index {
         let last: foldhash::HashMap<&Bytes, usize> =
             changes.iter().enumerate().filter_map(|(at, (_, change))| Some((key_of(change)?, at))).collect();
         for (at, (number, change)) in changes.iter().enumerate() {
-            state.noted.entry(*number).or_default();
+            state.noted.mention(*number);
             if key_of(change).is_none_or(|key| last.get(key) == Some(&at)) {
                 state.take(&self.inner, *number, change);
             }
@@ -178,7 +163,7 @@ impl Index {
     /// What its segments take in the store, before that compresses them.
     #[must_use]
     pub fn size_bytes(&self) -> u64 {
-        self.locked().spaces.values().flat_map(|space| &space.parts).map(|part| part.stored.size_bytes()).sum()
+        self.locked().spaces.parts().map(|part| part.stored.size_bytes()).sum()
     }
 
     /// What is kept cannot be used: lists look at every row until there is another index.
@@ -232,9 +217,7 @@ impl State {
                 }
                 let Some(run) = inner.rows.run(key) else { return };
                 self.leave_head(&run.namespace_id, key);
-                if let Some(space) = self.spaces.get_mut(&run.namespace_id) {
-                    space.outdate(&run);
-                }
+                self.outdate(&run);
             }
             Op::DeleteRange { start, end } => {
                 self.has_noted_range = true;
@@ -254,7 +237,7 @@ impl State {
 
     /// Without the segments. Nothing that is written from `number` on can be missed.
     fn begin_anew(&mut self, number: u64) {
-        self.spaces.values_mut().for_each(|space| space.parts.clear());
+        self.spaces.clear_parts();
         self.building = Some(Building::anew(number));
     }
 
@@ -262,75 +245,66 @@ impl State {
         let range = (start.clone()..end.clone(), start < end);
         let keys = self
             .spaces
-            .iter()
+            .with_heads()
             .filter(|_| range.1)
-            .flat_map(|(id, space)| space.head.range(range.0.clone()).map(|(key, _)| (id.clone(), key.clone())));
+            .flat_map(|(id, space)| space.head.range(range.0.clone()).map(|(key, _)| (id.to_owned(), key.clone())));
         keys.collect()
     }
 
-    /// In the segments. Lists wait meanwhile; a replica is whole cells, for which two bytes of each row are enough.
+    /// In the segments. Lists wait meanwhile.
     fn outdate_range(&mut self, inner: &Inner, start: &[u8], end: &[u8]) -> Result<(), ShelfError> {
-        for part in self.spaces.values_mut().flat_map(|space| &mut space.parts) {
-            let stored = Arc::clone(&part.stored);
-            if let [Ok(start), Ok(end)] = [start, end].map(|cell| cell.try_into().map(u16::from_be_bytes)) {
-                let segment = inner.shelf.read(&stored, |name, is_of_numbers| name == CELL && is_of_numbers)?;
-                let cells = segment.numbers.get(CELL).ok_or(ShelfError::Damaged("a column"))?;
-                let is_gone =
-                    |row: &usize| cells.get(*row).is_some_and(|cell| (start.into()..end.into()).contains(&cell));
-                (0..segment.rows).filter(is_gone).for_each(|row| part.outdate(row));
-                continue;
-            }
-            let segment = inner.shelf.read(&stored, |name, _| [WORKFLOW_ID, RUN_ID].contains(&name))?;
-            for row in 0..segment.rows {
-                let namespace_id = stored.namespace_id().to_owned();
-                let run = Run { namespace_id, workflow_id: segment.workflow_id(row), run_id: segment.run_id(row) };
-                if (start..end).contains(&&inner.rows.key(&run)[..]) {
-                    part.outdate(row);
-                }
-            }
-        }
-        Ok(())
+        self.spaces.change_all(|space| outdate_range(space, inner, start, end))
+    }
+
+    /// What the segments say of the run is so no more.
+    fn outdate(&mut self, run: &Run) {
+        self.spaces.change(&run.namespace_id, |space| space.outdate(RunName::of(&run.workflow_id, &run.run_id)));
     }
 
     fn put(&mut self, key: &[u8], run: Run, row: RecentRow, noted: u64) {
-        let space = self.spaces.entry(run.namespace_id).or_default();
-        // The key may be part of something larger, which must not be kept for its sake.
-        let before = space.head.insert(Bytes::copy_from_slice(key), Recent { row: Arc::new(row), noted });
-        if before.is_none() {
-            space.outdate_run(RunName::of(&run.workflow_id, &run.run_id));
+        let before = self.spaces.change(&run.namespace_id, |space| {
+            // The key may be part of something larger, which must not be kept for its sake.
+            let before = space.head.insert(Bytes::copy_from_slice(key), Recent { row: Arc::new(row), noted });
+            if before.is_none() {
+                space.outdate(RunName::of(&run.workflow_id, &run.run_id));
+            }
+            before
+        });
+        self.noted.hold(noted);
+        if let Some(before) = before {
+            self.noted.release(before.noted);
         }
-        self.settle_note(before);
         self.demand.note_row();
-        *self.noted.entry(noted).or_default() += 1;
-    }
-
-    /// A row of a head is gone from there.
-    fn settle_note(&mut self, recent: Option<Recent>) {
-        if let Some(count) = recent.and_then(|recent| self.noted.get_mut(&recent.noted)) {
-            *count -= 1;
-        }
     }
 
     fn leave_head(&mut self, namespace_id: &str, key: &[u8]) {
-        let recent = self.spaces.get_mut(namespace_id).and_then(|space| space.head.remove(key));
-        self.settle_note(recent);
+        if let Some(recent) = self.spaces.change(namespace_id, |space| space.head.remove(key)) {
+            self.noted.release(recent.noted);
+        }
     }
 }
 
-impl Space {
-    /// What the segments say of the run is so no more.
-    fn outdate(&mut self, run: &Run) {
-        self.outdate_run(RunName::of(&run.workflow_id, &run.run_id));
+/// A replica is whole cells, for which two bytes of each row are enough.
+fn outdate_range(space: &mut Space, inner: &Inner, start: &[u8], end: &[u8]) -> Result<(), ShelfError> {
+    for part in &mut space.parts {
+        let stored = Arc::clone(&part.stored);
+        if let [Ok(start), Ok(end)] = [start, end].map(|cell| cell.try_into().map(u16::from_be_bytes)) {
+            let segment = inner.shelf.read(&stored, |name, is_of_numbers| name == CELL && is_of_numbers)?;
+            let cells = segment.numbers.get(CELL).ok_or(ShelfError::Damaged("a column"))?;
+            let is_gone = |row: &usize| cells.get(*row).is_some_and(|cell| (start.into()..end.into()).contains(&cell));
+            (0..segment.rows).filter(is_gone).for_each(|row| part.outdate(row));
+            continue;
+        }
+        let segment = inner.shelf.read(&stored, |name, _| [WORKFLOW_ID, RUN_ID].contains(&name))?;
+        for row in 0..segment.rows {
+            let namespace_id = stored.namespace_id().to_owned();
+            let run = Run { namespace_id, workflow_id: segment.workflow_id(row), run_id: segment.run_id(row) };
+            if (start..end).contains(&&inner.rows.key(&run)[..]) {
+                part.outdate(row);
+            }
+        }
     }
-
-    fn outdate_run(&mut self, name: RunName) {
-        self.parts.iter_mut().for_each(|part| part.outdate_run(name));
-    }
-
-    fn holds(&self, key: &[u8], run: &Run) -> bool {
-        let name = RunName::of(&run.workflow_id, &run.run_id);
-        self.head.contains_key(key) || self.parts.iter().any(|part| part.has_run(name))
-    }
+    Ok(())
 }
 
 #[cfg(test)]

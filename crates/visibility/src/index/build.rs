@@ -13,6 +13,7 @@ use storage::{Batch, Op};
 
 use super::part::Part;
 use super::recent::RecentRow;
+use super::runs::RunName;
 use super::shelf::{Shelf, ShelfError};
 use super::{Index, State, cell_of};
 
@@ -99,7 +100,7 @@ impl Index {
             }
         }
         let mut state = self.locked();
-        state.spaces.values_mut().for_each(|space| space.parts.clear());
+        state.spaces.clear_parts();
         if let Some(building) = &mut state.building {
             building.is_begun = true;
         }
@@ -128,8 +129,8 @@ impl Index {
         let Some(building) = state.building.take() else { return Ok(true) };
         for (stored, alive) in segments {
             state.next_segment = state.next_segment.max(stored.id + 1);
-            let space = state.spaces.entry(stored.namespace_id().to_owned()).or_default();
-            space.parts.push(Part::new(stored, alive));
+            let namespace_id = stored.namespace_id().to_owned();
+            state.spaces.change(&namespace_id, |space| space.parts.push(Part::new(stored, alive)));
         }
         let result = self.catch_up(&mut state, &building, changes);
         if result.is_err() {
@@ -149,12 +150,12 @@ impl Index {
         for (start, end) in &building.gone_ranges {
             state.outdate_range(&self.inner, start, end)?;
         }
-        let recent: Vec<Bytes> = state.spaces.values().flat_map(|space| space.head.keys().cloned()).collect();
+        let recent: Vec<Bytes> = state.spaces.with_heads().flat_map(|(_, space)| space.head.keys().cloned()).collect();
         for run in recent.iter().chain(&building.gone).filter_map(|key| rows.run(key)) {
-            state.spaces.entry(run.namespace_id.clone()).or_default().outdate(&run);
+            state.outdate(&run);
         }
         for (number, key, row) in changes {
-            state.noted.entry(number).or_default();
+            state.noted.mention(number);
             let Some(run) = rows.run(&key) else { continue };
             let space = state.spaces.get(&run.namespace_id);
             if !space.is_some_and(|space| space.head.contains_key(&key)) && !building.is_gone(&key) {
@@ -179,7 +180,8 @@ impl Index {
         }
         for (run, info) in page.rows {
             let key = rows.key(&run);
-            let is_known = state.spaces.get(&run.namespace_id).is_some_and(|space| space.holds(&key, &run));
+            let name = RunName::of(&run.workflow_id, &run.run_id);
+            let is_known = state.spaces.get(&run.namespace_id).is_some_and(|space| space.holds(&key, name));
             if !is_known && !building.is_gone(&key) {
                 state.put(&key, run, RecentRow::decoded(info), number);
             }
@@ -191,13 +193,10 @@ impl Index {
             return Ok(true);
         }
         // What is in heads was not noted when it was written, or is so no more.
-        let mut keys = Vec::new();
-        for (key, recent) in state.spaces.values_mut().flat_map(|space| &mut space.head) {
-            recent.noted = number;
-            keys.push(Op::Delete { key: key.clone() });
-        }
-        state.noted.values_mut().for_each(|count| *count = 0);
-        state.noted.insert(number, keys.len());
+        let keys = state.spaces.with_heads().flat_map(|(_, space)| space.head.keys());
+        let keys: Vec<Op> = keys.map(|key| Op::Delete { key: key.clone() }).collect();
+        state.spaces.set_noted(number);
+        state.noted.replace_all(number, keys.len());
         let mut batch = Batch::default();
         state.write_down(&mut batch);
         drop(state);

@@ -455,6 +455,44 @@ async fn a_large_head_is_looked_at_in_pieces() {
 }
 
 #[test]
+fn the_upkeep_looks_only_at_namespaces_that_have_changed_and_forgets_empty_ones() {
+    let small = Small::new();
+    let kv = IndexedKv::new(Arc::clone(&small.rows.kv) as _, small.index.clone());
+    let write = |namespace: usize, runs: std::ops::Range<usize>, is_there: bool| {
+        let mut batch = Batch::default();
+        for run_id in runs.map(|run| run.to_string()) {
+            let execution = Some(WorkflowExecution { workflow_id: "w".to_owned(), run_id: run_id.clone() });
+            let key = small.rows.key(&Run { namespace_id: namespace.to_string(), workflow_id: "w".to_owned(), run_id });
+            let row = WorkflowExecutionInfo { execution, ..Default::default() }.encode_to_vec();
+            if is_there { batch.put(key, row) } else { batch.delete(key) }
+        }
+        kv.write(batch).expect("memory takes it");
+    };
+    // For segments to merge, and for those to write down.
+    let looks = || {
+        let (mut spaces, mut parts) = (0, 0);
+        let mut state = small.index.settled();
+        state.spaces.write_down(|_| parts += 1);
+        state.spaces.first_to_merge(|_| -> Option<()> {
+            spaces += 1;
+            None
+        });
+        (spaces, parts)
+    };
+    (0..40).for_each(|namespace| write(namespace, 0..3, true));
+    small.catch_up();
+    assert_eq!(small.index.locked().spaces.head_rows(), 15, "no head was full, but all together");
+    assert_eq!(looks(), (0, 0));
+    write(9, 0..1, false);
+    assert_eq!(looks(), (1, 1));
+    (0..40).for_each(|namespace| write(namespace, 0..3, false));
+    small.catch_up();
+    let state = small.index.locked();
+    assert!((0..40).all(|namespace| state.spaces.get(&namespace.to_string()).is_none()));
+    assert_eq!((state.spaces.head_rows(), state.spaces.with_heads().count()), (0, 0));
+}
+
+#[test]
 fn a_head_does_not_keep_large_memos() {
     let rows = Stored::in_store(&Arc::new(MemoryKv::new()));
     let run = Run { namespace_id: "one".to_owned(), workflow_id: "w".to_owned(), run_id: "r".to_owned() };

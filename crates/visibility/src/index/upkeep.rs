@@ -85,7 +85,7 @@ impl Index {
         if !state.demand.look() {
             return;
         }
-        let rows = state.spaces.values().flat_map(|space| space.head.values()).map(|recent| &recent.row);
+        let rows = state.spaces.with_heads().flat_map(|(_, space)| space.head.values()).map(|recent| &recent.row);
         let rows: Vec<_> = rows.filter(|row| !row.is_decoded()).map(Arc::clone).collect();
         drop(state);
         for row in rows {
@@ -97,16 +97,14 @@ impl Index {
     fn seal(&self) -> Result<bool, ShelfError> {
         let (namespace_id, head, id) = {
             let mut state = self.settled();
-            let total: usize = state.spaces.values().map(|space| space.head.len()).sum();
-            let largest = state.spaces.iter().max_by_key(|(_, space)| space.head.len());
-            let Some((namespace_id, space)) = largest else { return Ok(false) };
+            let Some((namespace_id, space)) = state.spaces.with_heads().next() else { return Ok(false) };
             let head_rows = self.inner.head_rows;
-            if space.head.len() < head_rows && total < HEADS * head_rows {
+            if space.head.len() < head_rows && state.spaces.head_rows() < HEADS * head_rows {
                 return Ok(false);
             }
             let head = space.head.iter().take(ROWS_MAX);
             let head: Vec<_> = head.map(|(key, recent)| (key.clone(), Arc::clone(&recent.row))).collect();
-            let namespace_id = namespace_id.clone();
+            let namespace_id = namespace_id.to_owned();
             state.next_segment += 1;
             (namespace_id, head, state.next_segment - 1)
         };
@@ -126,7 +124,7 @@ impl Index {
                 part.outdate_run(RunName::of(&run.workflow_id, &run.run_id));
             }
         }
-        state.spaces.entry(namespace_id).or_default().parts.push(part);
+        state.spaces.change(&namespace_id, |space| space.parts.push(part));
         state.write_down(&mut batch);
         drop(state);
         self.inner.shelf.write(batch)?;
@@ -136,9 +134,7 @@ impl Index {
     fn merge(&self, retired: &mut Vec<Arc<Stored>>) -> Result<bool, ShelfError> {
         let (namespace_id, old, id) = {
             let mut state = self.locked();
-            let mut due = state.spaces.iter().filter_map(|(id, space)| Some((id.clone(), space.due()?)));
-            let Some((namespace_id, old)) = due.next() else { return Ok(false) };
-            drop(due);
+            let Some((namespace_id, old)) = state.spaces.first_to_merge(Space::due) else { return Ok(false) };
             state.next_segment += 1;
             (namespace_id, old, state.next_segment - 1)
         };
@@ -149,10 +145,8 @@ impl Index {
         let mut part = Part::new(stored, None);
         let mut batch = Batch::default();
         let mut state = self.locked();
-        let space = state.spaces.entry(namespace_id).or_default();
-        let is_old = |part: &Part| old.iter().any(|old| Arc::ptr_eq(&old.stored, &part.stored));
-        let (gone, kept): (Vec<Part>, Vec<Part>) = std::mem::take(&mut space.parts).into_iter().partition(is_old);
-        space.parts = kept;
+        let is_old = |part: &mut Part| old.iter().any(|old| Arc::ptr_eq(&old.stored, &part.stored));
+        let gone: Vec<Part> = state.spaces.change(&namespace_id, |space| space.parts.extract_if(.., is_old).collect());
         // Otherwise the index is made anew.
         let is_wanted = gone.len() == old.len();
         for (row, (segment, old_row)) in origins.into_iter().enumerate().filter(|_| is_wanted) {
@@ -163,7 +157,7 @@ impl Index {
         }
         if is_wanted && part.rows_alive() > 0 {
             Shelf::place(&mut batch, &part.stored);
-            space.parts.push(part);
+            state.spaces.change(&namespace_id, |space| space.parts.push(part));
         } else {
             retired.push(part.stored);
         }
@@ -180,7 +174,7 @@ impl Index {
     /// Deletions alone fill no head.
     fn tidy(&self) -> Result<bool, ShelfError> {
         let mut state = self.settled();
-        if !state.has_noted_range && state.noted.values().filter(|count| **count == 0).count() < NOTED_MAX {
+        if !state.has_noted_range && state.noted.spent() < NOTED_MAX {
             return Ok(false);
         }
         let mut batch = Batch::default();
@@ -195,17 +189,9 @@ impl State {
     /// Which rows of segments are out of date. Lists of changes that say no more than that
     /// are not needed from now on.
     pub(super) fn write_down(&mut self, batch: &mut Batch) {
-        for part in self.spaces.values_mut().flat_map(|space| &mut space.parts).filter(|part| part.is_changed) {
-            Shelf::put_alive(batch, part.stored.id, &part.alive);
-            part.is_changed = false;
-        }
+        self.spaces.write_down(|part| Shelf::put_alive(batch, part.stored.id, &part.alive));
         self.has_noted_range = false;
-        self.noted.retain(|number, count| {
-            if *count == 0 {
-                Shelf::forget_changes(batch, *number);
-            }
-            *count > 0
-        });
+        self.noted.take_spent().into_iter().for_each(|number| Shelf::forget_changes(batch, number));
     }
 }
 

@@ -1,0 +1,131 @@
+//! The executions of each namespace, and which namespaces the upkeep has to look at. There may be thousands, and the
+//! more of them are in use, the smaller are its steps: so none of those looks at all.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::part::Part;
+use super::recent::RecentRow;
+use super::runs::RunName;
+
+/// By the id of their namespace. None is empty.
+#[derive(Default)]
+pub(super) struct Spaces {
+    all: BTreeMap<Arc<str>, Space>,
+    /// Those with rows in their head, by how many.
+    heads: BTreeSet<(usize, Arc<str>)>,
+    /// In all heads together.
+    head_rows: usize,
+    /// Changed since they were written down.
+    unwritten: BTreeSet<Arc<str>>,
+    /// Changed since they were found to have nothing to merge.
+    unmerged: BTreeSet<Arc<str>>,
+}
+
+/// The executions of one namespace.
+#[derive(Default)]
+pub(super) struct Space {
+    /// By key of the row.
+    pub(super) head: BTreeMap<Bytes, Recent>,
+    pub(super) parts: Vec<Part>,
+}
+
+/// What changed lately.
+pub(super) struct Recent {
+    pub(super) row: Arc<RecentRow>,
+    /// By which list of changes.
+    pub(super) noted: u64,
+}
+
+impl Spaces {
+    pub(super) fn get(&self, id: &str) -> Option<&Space> {
+        self.all.get(id)
+    }
+
+    /// The only way to change one. It is empty if there was none.
+    pub(super) fn change<T>(&mut self, id: &str, change: impl FnOnce(&mut Space) -> T) -> T {
+        let id = self.all.get_key_value(id).map_or_else(|| Arc::from(id), |(id, _)| Arc::clone(id));
+        let space = self.all.entry(Arc::clone(&id)).or_default();
+        let before = space.head.len();
+        let result = change(space);
+        let after = space.head.len();
+        if after != before {
+            self.head_rows = self.head_rows + after - before;
+            self.heads.remove(&(before, Arc::clone(&id)));
+            self.heads.extend((after > 0).then(|| (after, Arc::clone(&id))));
+        }
+        if !space.parts.is_empty() {
+            self.unwritten.insert(Arc::clone(&id));
+            self.unmerged.insert(id);
+        } else if after == 0 {
+            self.all.remove(&id);
+        }
+        result
+    }
+
+    /// For what is rare.
+    pub(super) fn change_all<E>(&mut self, mut change: impl FnMut(&mut Space) -> Result<(), E>) -> Result<(), E> {
+        let ids: Vec<Arc<str>> = self.all.keys().cloned().collect();
+        ids.iter().try_for_each(|id| self.change(id, &mut change))
+    }
+
+    pub(super) fn clear_parts(&mut self) {
+        self.all.retain(|_, space| {
+            space.parts.clear();
+            !space.head.is_empty()
+        });
+    }
+
+    pub(super) fn parts(&self) -> impl Iterator<Item = &Part> {
+        self.all.values().flat_map(|space| &space.parts)
+    }
+
+    /// Those with rows in their head, the fullest first.
+    pub(super) fn with_heads(&self) -> impl Iterator<Item = (&str, &Space)> {
+        self.heads.iter().rev().map(|(_, id)| (&**id, &self.all[id]))
+    }
+
+    pub(super) fn head_rows(&self) -> usize {
+        self.head_rows
+    }
+
+    /// Of all rows in heads.
+    pub(super) fn set_noted(&mut self, number: u64) {
+        self.all.values_mut().flat_map(|space| space.head.values_mut()).for_each(|recent| recent.noted = number);
+    }
+
+    /// Calls `write` for each part of which rows went out of date since the last time.
+    pub(super) fn write_down(&mut self, mut write: impl FnMut(&Part)) {
+        for id in std::mem::take(&mut self.unwritten) {
+            let parts = self.all.get_mut(&id).into_iter().flat_map(|space| &mut space.parts);
+            for part in parts.filter(|part| part.is_changed) {
+                write(part);
+                part.is_changed = false;
+            }
+        }
+    }
+
+    /// The first for which `due` finds something. It is not asked again of the others until they change.
+    pub(super) fn first_to_merge<T>(&mut self, mut due: impl FnMut(&Space) -> Option<T>) -> Option<(String, T)> {
+        while let Some(id) = self.unmerged.first() {
+            if let Some(found) = self.all.get(id).and_then(&mut due) {
+                return Some((id.to_string(), found));
+            }
+            self.unmerged.pop_first();
+        }
+        None
+    }
+}
+
+impl Space {
+    /// What the segments say of the run is so no more.
+    pub(super) fn outdate(&mut self, name: RunName) {
+        self.parts.iter_mut().for_each(|part| part.outdate_run(name));
+    }
+
+    pub(super) fn holds(&self, key: &[u8], name: RunName) -> bool {
+        self.head.contains_key(key) || self.parts.iter().any(|part| part.has_run(name))
+    }
+}
