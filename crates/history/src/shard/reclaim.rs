@@ -92,9 +92,9 @@ impl Leader {
         let rows = pass.scan.slice(&*self.context.kv, |cell: Cell| visible::range(cell, &pass.id))?;
         let bytes_before = self.building.bytes;
         self.begin();
-        for (key, _) in rows {
+        for (used, (key, _)) in rows.into_iter().enumerate() {
             if self.building.deletions >= self.context.config.deletions_per_batch_max {
-                pass.scan.return_to(key);
+                pass.scan.give_back(key, used);
                 break;
             }
             let Some(run) = visible::decode(&key) else { return Err(Stop::Corrupt("a key of the VISIBLE table")) };

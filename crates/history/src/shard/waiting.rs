@@ -14,7 +14,6 @@ use super::flood::Remains;
 use super::leader::{Fault, Leader, Stop};
 use crate::run::{Kind, RunKey};
 use crate::table::pending;
-use crate::table::scan::ROWS_PER_SLICE;
 
 /// Runs that one slice of the scan reads.
 pub(super) const LOADS_PER_SLICE: usize = 16;
@@ -74,16 +73,17 @@ impl Leader {
         if self.dispatch.is_busy(tasks_max) {
             return Ok(Remains::Nothing);
         }
+        let rows_max = self.search.rows_max();
         let Some(rows) = self.search.slice(&*self.context.kv)? else { return Ok(Remains::Nothing) };
-        let remains = if rows.len() == ROWS_PER_SLICE { Remains::Flood } else { Remains::Cells };
+        let remains = if rows.len() == rows_max { Remains::Flood } else { Remains::Cells };
         let (mut loaded, piece) = (0, self.toll.begin_piece());
-        for (key, value) in rows {
+        for (used, (key, value)) in rows.into_iter().enumerate() {
             if !self.dispatch.is_refilling() && self.search.end_refill_at(&key) {
                 return Ok(Remains::Nothing);
             }
             if loaded == LOADS_PER_SLICE || self.toll.has_filled(piece) || self.dispatch.is_busy(tasks_max) {
                 // Some runs are large, and other tasks of the node have to get their turn; or offers have to be made first.
-                self.search.return_to(key);
+                self.search.give_back(key, used);
                 return Ok(Remains::Flood);
             }
             let (run, found) = self.read_pending(&key, &value, &mut loaded)?;

@@ -15,8 +15,10 @@ const READS_PER_SLICE_UNHURRIED: usize = 4;
 const EMPTY_CELLS_USUAL: usize = 8;
 /// The device is asked for a cell so many cells before its turn.
 const CELLS_AHEAD: u16 = 16;
-/// Rows returned by one slice.
-pub(crate) const ROWS_PER_SLICE: usize = 256;
+/// Rows returned by one slice, at most.
+pub(super) const ROWS_PER_SLICE: usize = 256;
+/// And so many may be, however few of the last one were used.
+const ROWS_PER_SLICE_MIN: usize = 16;
 /// It also ends with the row that brings it to so many bytes: one with a memo may have megabytes.
 const BYTES_PER_SLICE: usize = 1 << 20;
 
@@ -30,6 +32,8 @@ pub(crate) struct CellScan {
     /// Doubles whenever the store was asked in vain: that reads every file, and a full one has rows in every cell.
     empty_max: usize,
     reads_max: usize,
+    /// Of the next slice. Doubles with each of which nothing is given back.
+    rows_max: usize,
 }
 
 impl CellScan {
@@ -41,6 +45,7 @@ impl CellScan {
             empty: 0,
             empty_max: EMPTY_CELLS_USUAL,
             reads_max: READS_PER_SLICE,
+            rows_max: ROWS_PER_SLICE,
         }
     }
 
@@ -62,6 +67,18 @@ impl CellScan {
     pub(crate) fn return_to(&mut self, key: Bytes) {
         self.next_cell = cell_of(&key);
         self.start = Some(key);
+    }
+
+    /// The same for who could use only the `used` rows before it. The next slice has few more than that: what is
+    /// given back is read again, and else each row would be many times.
+    pub(crate) fn give_back(&mut self, key: Bytes, used: usize) {
+        self.return_to(key);
+        self.rows_max = (used + used / 4).clamp(ROWS_PER_SLICE_MIN, ROWS_PER_SLICE);
+    }
+
+    /// With so many rows the next slice is full.
+    pub(crate) fn rows_max(&self) -> usize {
+        self.rows_max
     }
 
     /// The next rows. `range` gives the keys of a cell: from, and up to but without.
@@ -90,7 +107,7 @@ impl CellScan {
                 continue;
             }
             let cell = Cell::new(self.next_cell).expect("a range of cells ends with the last one");
-            let limit = ROWS_PER_SLICE - rows.len();
+            let limit = self.rows_max - rows.len();
             let resumed = self.start.take().unwrap_or_default();
             let Some((start, end)) = range(cell)? else {
                 self.next_cell += 1;
@@ -110,6 +127,7 @@ impl CellScan {
             }
             self.next_cell += 1;
         }
+        self.rows_max = (2 * self.rows_max).min(ROWS_PER_SLICE);
         Ok(rows)
     }
 }
@@ -201,6 +219,26 @@ mod tests {
             assert!(scan.slice(&kv, range).unwrap().iter().map(|(key, _)| key).eq(expected));
         }
         assert!(scan.is_done());
+    }
+
+    #[test]
+    fn who_uses_few_rows_of_a_slice_gets_few_until_it_uses_them_all() {
+        let (kv, mut batch) = (MemoryKv::new(), Batch::default());
+        let keys: Vec<_> = (0..8).flat_map(|cell| (0..250).map(move |row| Bytes::from(vec![0, cell, row]))).collect();
+        keys.iter().for_each(|key| batch.put(key.clone(), vec![]));
+        kv.write(batch).unwrap();
+        let mut scan = CellScan::new(CellRange { start: 0, end: 8 });
+        let mut seen = Vec::new();
+        let sizes = [16, 16, 16, 0, 999, 999, 999, 999, 999, 999].map(|usable| {
+            let rows = scan.slice(&kv, range).unwrap();
+            if let Some((key, _)) = rows.get(usable) {
+                scan.give_back(key.clone(), usable);
+            }
+            seen.extend(rows.iter().take(usable).map(|(key, _)| key.clone()));
+            rows.len()
+        });
+        assert_eq!(sizes, [256, 20, 20, 20, 16, 32, 64, 128, 256, 256]);
+        assert_eq!(seen, keys[..seen.len()]);
     }
 
     #[test]

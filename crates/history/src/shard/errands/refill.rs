@@ -56,9 +56,9 @@ impl Leader {
         let has_room = self.errands.has_room(&mut refill, half * 3 / 4, patience);
         if has_room {
             let (mut loaded, piece) = (0, self.toll.begin_piece());
-            for (key, value) in refill.scan.slice(&*self.context.kv, pending::range)? {
+            for (used, (key, value)) in refill.scan.slice(&*self.context.kv, pending::range)?.into_iter().enumerate() {
                 if loaded == LOADS_PER_SLICE || self.toll.has_filled(piece) || self.errands.entries.len() > half {
-                    refill.scan.return_to(key);
+                    refill.scan.give_back(key, used);
                     break;
                 }
                 let (run, found) = self.read_pending(&key, &value, &mut loaded)?;

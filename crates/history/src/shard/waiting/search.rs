@@ -109,10 +109,15 @@ impl Search {
         self.pass.as_mut().map(|pass| pass.scan.slice(kv, pending::range)).transpose()
     }
 
-    /// The next slice begins with this row of the last one.
-    pub(super) fn return_to(&mut self, key: Bytes) {
+    /// With so many rows the next slice is full.
+    pub(super) fn rows_max(&self) -> usize {
+        self.pass.as_ref().map_or(0, |pass| pass.scan.rows_max())
+    }
+
+    /// The next slice begins with this row of the last one, which had `used` before it.
+    pub(super) fn give_back(&mut self, key: Bytes, used: usize) {
         if let Some(pass) = &mut self.pass {
-            pass.scan.return_to(key);
+            pass.scan.give_back(key, used);
         }
     }
 
