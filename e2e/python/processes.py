@@ -15,6 +15,11 @@ def cpu_seconds(pids: Iterable[int]) -> float:
     return sum(seconds_in(pathlib.Path(f"/proc/{pid}/stat").read_text()) for pid in pids)
 
 
+def exact_cpu_seconds(pids: Iterable[int]) -> float:
+    """Not in ticks of 10 ms. The number is that of `clock_getcpuclockid`, which Python lacks."""
+    return sum(time.clock_gettime((~pid << 3) | 2) for pid in pids)
+
+
 def thread_seconds(pid: int, name: str) -> float:
     stats = (stat.read_text() for stat in pathlib.Path(f"/proc/{pid}/task").glob("*/stat"))
     return next(seconds_in(stat) for stat in stats if f"({name})" in stat)
