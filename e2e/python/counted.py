@@ -24,6 +24,7 @@ WORKFLOWS = 200
 BOUNDS = {
     "instructions": 1_950_000,
     "instructions of openraft's checks": 2_450_000,
+    "instructions with 3,000 dynamic settings": 2_050_000,
     "syncs of the log": 5,
     # A busy machine needs fewer: what is said by then goes together.
     "writes to sockets": 10,
@@ -65,16 +66,26 @@ def sums(profile: pathlib.Path) -> Counter[str]:
     return totals
 
 
-def instructions(binary: str, folder: pathlib.Path) -> dict[str, float]:
+def instructions(binary: str, folder: pathlib.Path, *options: str) -> dict[str, float]:
     """Of the server outside of the kernel. What it takes to start is in both runs."""
     totals = []
+    folder.mkdir()
     for count in (WORKFLOWS // 4, WORKFLOWS):
         log, profile = folder / f"valgrind-{count}", folder / f"profile-{count}"
         around = ["valgrind", "--tool=cachegrind", "--cache-sim=no", f"--cachegrind-out-file={profile}", f"--log-file={log}"]
-        with Watched(binary, str(folder / f"data-{count}"), around) as server:
+        with Watched(binary, str(folder / f"data-{count}"), around, options) as server:
             run(server, count)
         totals.append(sums(profile))
-    return {name: (totals[1][name] - totals[0][name]) / (WORKFLOWS - WORKFLOWS // 4) for name in BOUNDS if "instructions" in name}
+    return {name: (totals[1][name] - totals[0][name]) / (WORKFLOWS - WORKFLOWS // 4) for name in totals[1]}
+
+
+def instructions_with_settings(binary: str, folder: pathlib.Path) -> dict[str, float]:
+    """Every call needs these. The values are for other namespaces, whose names are as long as that of the load."""
+    values = [{"value": 1_000_000, "constraints": {"namespace": f"ns-{number:04}"}} for number in range(1000)]
+    file = folder / "dynamic.yaml"
+    file.write_text(json.dumps({key: values for key in ("limit.blobSize.error", "limit.memoSize.error", "frontend.namespaceRPS")}))
+    counted = instructions(binary, folder / "settings", "--dynamic-config-file", str(file), "--log-level", "never")
+    return {"instructions with 3,000 dynamic settings": counted["instructions"]}
 
 
 def metric(port: int, name: str) -> float:
@@ -115,7 +126,7 @@ def shard_kb(binary: str, folder: pathlib.Path) -> float:
 def main() -> None:
     with tempfile.TemporaryDirectory(prefix="perpetuo-counted-") as folder:
         path = pathlib.Path(folder)
-        counted = calls(sys.argv[1], path) | instructions(sys.argv[1], path)
+        counted = calls(sys.argv[1], path) | instructions(sys.argv[1], path / "plain") | instructions_with_settings(sys.argv[1], path)
         each = shard_kb(sys.argv[1], path)
     too_many = [name for name, bound in BOUNDS.items() if counted[name] > bound]
     for name, bound in BOUNDS.items():
