@@ -64,6 +64,9 @@ struct Args {
     /// Namespace to work in; it must exist.
     #[arg(long, short, default_value = "default")]
     namespace: String,
+    /// Namespaces that take turns, each with a worker of its own. Several are named `NAMESPACE-0` and so on.
+    #[arg(long, default_value_t = 1, conflicts_with = "queues", value_parser = clap::value_parser!(u32).range(1..=100_000))]
+    namespaces: u32,
     /// What the ids of workflows and the name of their queue begin with [default: one that is new].
     #[arg(long, required_if_eq_any = [("scenario", "drain"), ("scenario", "histories")])]
     name: Option<String>,
@@ -104,8 +107,8 @@ struct Args {
     /// Measure this many operations instead.
     #[arg(long)]
     count: Option<u64>,
-    /// Polls of each kind that the worker keeps open [default: as many as operations in flight, 4 to 64]. Each answers its
-    /// task before it polls again, so that further tasks wait in their queue.
+    /// Polls of each kind that a worker keeps open [default: as many as operations in flight, 4 to 64, shared among the workers].
+    /// Each answers its task before it polls again, so that further tasks wait in their queue.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pollers: Option<u32>,
     /// Connections to each address.
@@ -136,9 +139,9 @@ struct Args {
     /// Workflows of `start` sleep for so long before they get their first task.
     #[arg(long, value_parser = duration)]
     start_delay: Option<Duration>,
-    /// Task queues that take turns in `start` and `drain`.
-    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
-    queues: u64,
+    /// Task queues that take turns, each with a worker of its own if the scenario has any.
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+    queues: u32,
     /// Processes of the server whose CPU time and memory are measured.
     #[arg(long, value_delimiter = ',')]
     server_pid: Vec<u32>,
@@ -185,11 +188,10 @@ async fn interrupted_twice(meter: &Meter) {
 }
 
 async fn measure(args: &Args, plan: Plan, remote: Arc<Remote>, meter: Arc<Meter>) -> anyhow::Result<()> {
-    let mut workers = JoinSet::new();
-    let worker = Arc::new(Worker::new(Arc::clone(&remote), Arc::clone(&meter), plan, !args.no_sticky));
-    if plan.has_worker() {
-        worker.spawn(&mut workers, args.pollers());
-    }
+    let worker = |number: u32| Worker::new(Arc::clone(&remote), Arc::clone(&meter), plan, number, !args.no_sticky);
+    let workers: Vec<Arc<Worker>> = (0..args.workers()).map(worker).map(Arc::new).collect();
+    let mut polls = JoinSet::new();
+    workers.iter().for_each(|worker| worker.spawn(&mut polls, args.pollers()));
     let starts = Starts { ballast: scenario::ballast(args.input_bytes as usize), delay: args.start_delay };
     let targets = Targets::new(args.signals_per_workflow, args.signalled_at_once);
     let load = Load::new(Arc::clone(&remote), Arc::clone(&meter), plan, args.timeout, targets, starts);
@@ -207,8 +209,8 @@ async fn measure(args: &Args, plan: Plan, remote: Arc<Remote>, meter: Arc<Meter>
     let mut verdict = load.finish().await;
     verdict.merge(verify::histories(&remote, plan, load.issued(), &load.failed(), args.verify_max).await);
     verdict.early_timers(meter.early_timers());
-    verdict.completions(worker.accepted(), load.workflows());
-    workers.shutdown().await;
+    verdict.completions(workers.iter().map(|worker| worker.accepted()).sum(), load.workflows());
+    polls.shutdown().await;
     if plan == Plan::Nothing && !args.leave_open {
         load.terminate_all(args.in_flight()).await;
     }
@@ -239,8 +241,14 @@ impl Args {
         if self.scenario == Scenario::OneAtATime { 1 } else { self.concurrency }
     }
 
+    /// One for each queue in each namespace.
+    fn workers(&self) -> u32 {
+        if self.plan().has_worker() { self.namespaces * self.queues } else { 0 }
+    }
+
+    /// Of each worker.
     fn pollers(&self) -> u32 {
-        self.pollers.unwrap_or(self.in_flight().clamp(4, 64))
+        self.pollers.unwrap_or(self.in_flight().clamp(4, 64).div_ceil(self.workers().max(1)))
     }
 }
 

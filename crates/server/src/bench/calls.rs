@@ -23,7 +23,7 @@ impl Remote {
         deadline: Instant,
     ) -> Result<(), Status> {
         let request = StartWorkflowExecutionRequest {
-            namespace: self.namespace.clone(),
+            namespace: self.namespace_of(number),
             workflow_id: self.workflow_id(number),
             workflow_type: request.workflow_type.or_else(|| Some(WorkflowType { name: "bench".to_owned() })),
             task_queue: Some(normal_queue(&self.queue_of(number))),
@@ -43,7 +43,7 @@ impl Remote {
         deadline: Instant,
     ) -> Result<(), Status> {
         let request = SignalWorkflowExecutionRequest {
-            namespace: self.namespace.clone(),
+            namespace: self.namespace_of(number),
             workflow_execution: Some(self.execution(number)),
             signal_name: name.to_owned(),
             input: Some(input),
@@ -58,7 +58,7 @@ impl Remote {
     /// Completes the one whose task is next in the queue of that operation.
     pub(super) async fn complete_next(&self, number: u64, deadline: Instant) -> Result<(), Status> {
         let request = PollWorkflowTaskQueueRequest {
-            namespace: self.namespace.clone(),
+            namespace: self.namespace_of(number),
             task_queue: Some(normal_queue(&self.queue_of(number))),
             identity: self.identity(),
             ..Default::default()
@@ -71,7 +71,7 @@ impl Remote {
             task_token: task.task_token,
             commands: vec![complete(0)],
             identity: self.identity(),
-            namespace: self.namespace.clone(),
+            namespace: self.namespace_of(number),
             ..Default::default()
         };
         let _: RespondWorkflowTaskCompletedResponse =
@@ -81,11 +81,12 @@ impl Remote {
 
     /// Reads the history of one with a number below `workflows`.
     pub(super) async fn read_any(&self, workflows: u64, newest_first: bool, deadline: Instant) -> Result<(), Status> {
-        let execution = self.execution(SystemEntropy.next_u64() % workflows);
+        let number = SystemEntropy.next_u64() % workflows;
+        let (namespace, execution) = (self.namespace_of(number), self.execution(number));
         let events = if newest_first {
-            self.history_from_the_end(&execution, deadline).await?
+            self.history_from_the_end(&namespace, &execution, deadline).await?
         } else {
-            self.history(&execution, Vec::new(), deadline).await?
+            self.history(&namespace, &execution, Vec::new(), deadline).await?
         };
         if events.is_empty() || (1..).zip(&events).any(|(id, event)| event.event_id != id) {
             return Err(Status::data_loss(format!("the history of {} has a gap", execution.workflow_id)));
@@ -95,7 +96,7 @@ impl Remote {
 
     pub(super) async fn terminate(&self, number: u64, deadline: Instant) -> Result<(), Status> {
         let request = TerminateWorkflowExecutionRequest {
-            namespace: self.namespace.clone(),
+            namespace: self.namespace_of(number),
             workflow_execution: Some(self.execution(number)),
             reason: "the bench is over".to_owned(),
             identity: self.identity(),

@@ -172,7 +172,7 @@ impl<'a> Workflow<'a> {
         let (name, deadline) = (self.remote.queue(), self.deadline());
         for queue in [sticky_queue(&name), normal_queue(&name)].iter().cycle() {
             let request = PollWorkflowTaskQueueRequest {
-                namespace: self.remote.namespace.clone(),
+                namespace: self.remote.namespace(),
                 task_queue: Some(queue.clone()),
                 identity: self.remote.identity(),
                 ..Default::default()
@@ -198,7 +198,7 @@ impl<'a> Workflow<'a> {
             task_token: task.task_token,
             commands: (0..markers).map(|_| marker.clone()).collect(),
             identity: self.remote.identity(),
-            namespace: self.remote.namespace.clone(),
+            namespace: self.remote.namespace(),
             sticky_attributes: Some(StickyExecutionAttributes {
                 worker_task_queue: Some(sticky_queue(&self.remote.queue())),
                 schedule_to_start_timeout: self.args.timeout.try_into().ok(),
@@ -214,7 +214,7 @@ impl<'a> Workflow<'a> {
 
     async fn first_page(&self) -> anyhow::Result<()> {
         let request = GetWorkflowExecutionHistoryRequest {
-            namespace: self.remote.namespace.clone(),
+            namespace: self.remote.namespace(),
             execution: Some(self.remote.execution(self.number)),
             maximum_page_size: PAGE_EVENTS,
             ..Default::default()
@@ -227,7 +227,7 @@ impl<'a> Workflow<'a> {
 
     async fn last_page(&self) -> anyhow::Result<()> {
         let request = GetWorkflowExecutionHistoryReverseRequest {
-            namespace: self.remote.namespace.clone(),
+            namespace: self.remote.namespace(),
             execution: Some(self.remote.execution(self.number)),
             maximum_page_size: PAGE_EVENTS,
             ..Default::default()
@@ -240,7 +240,8 @@ impl<'a> Workflow<'a> {
 
     /// Whether all is there, once.
     async fn end(&self) -> anyhow::Result<()> {
-        let events = self.remote.history(&self.remote.execution(self.number), Vec::new(), self.deadline()).await?;
+        let (namespace, execution) = (self.remote.namespace(), self.remote.execution(self.number));
+        let events = self.remote.history(&namespace, &execution, Vec::new(), self.deadline()).await?;
         let is_whole = events.iter().zip(1..).all(|(event, id)| event.event_id == id);
         if !is_whole || i64::try_from(events.len())? != self.events {
             bail!("the history has {} events of {}", events.len(), self.events);

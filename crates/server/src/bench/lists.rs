@@ -88,7 +88,7 @@ pub(super) async fn run(args: &Args, remote: Arc<Remote>) -> anyhow::Result<()> 
 async fn fill(args: &Args, remote: &Arc<Remote>) -> anyhow::Result<()> {
     let types = [("BenchCustomer", IndexedValueType::Keyword), ("BenchAmount", IndexedValueType::Int)];
     let request = AddSearchAttributesRequest {
-        namespace: remote.namespace.clone(),
+        namespace: remote.namespace(),
         search_attributes: types.iter().map(|(name, kind)| ((*name).to_owned(), *kind as i32)).collect(),
     };
     let path = "/temporal.api.operatorservice.v1.OperatorService/AddSearchAttributes";
@@ -146,14 +146,14 @@ async fn make(remote: &Remote, number: u64, deadline: Instant) -> anyhow::Result
 }
 
 async fn count(remote: &Remote, query: &str) -> anyhow::Result<CountWorkflowExecutionsResponse> {
-    let request = CountWorkflowExecutionsRequest { namespace: remote.namespace.clone(), query: query.to_owned() };
+    let request = CountWorkflowExecutionsRequest { namespace: remote.namespace(), query: query.to_owned() };
     Ok(remote.persist("CountWorkflowExecutions", request, Instant::now() + LIST_TIMEOUT).await?)
 }
 
 /// How many are on the first page.
 async fn list(remote: &Remote, query: &str) -> anyhow::Result<i64> {
     let request = ListWorkflowExecutionsRequest {
-        namespace: remote.namespace.clone(),
+        namespace: remote.namespace(),
         page_size: PAGE_SIZE,
         query: query.to_owned(),
         ..Default::default()

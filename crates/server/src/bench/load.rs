@@ -172,7 +172,7 @@ impl Load {
     /// Waits for the end; `None` when it was no completion.
     pub(super) async fn result(&self, workflow: u64, deadline: Instant) -> Result<Option<i64>, Status> {
         let mut request = GetWorkflowExecutionHistoryRequest {
-            namespace: self.remote.namespace.clone(),
+            namespace: self.remote.namespace_of(workflow),
             execution: Some(self.remote.execution(workflow)),
             wait_new_event: true,
             history_event_filter_type: HistoryEventFilterType::CloseEvent.into(),

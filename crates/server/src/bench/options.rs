@@ -16,7 +16,7 @@ const STARTERS: &[Scenario] = &[Activities, OneAtATime, Signals, Soak, Start, Ti
 const WORKERS: &[Scenario] = &[Activities, OneAtATime, Signals, Soak, Timers];
 
 /// Which scenarios heed an option. All heed those that are not named here.
-const HEEDED: [(&str, &[Scenario]); 20] = [
+const HEEDED: [(&str, &[Scenario]); 21] = [
     ("concurrency", TIMED),
     ("rate", LOADS),
     ("activities", &[Activities, OneAtATime, Soak]),
@@ -34,7 +34,8 @@ const HEEDED: [(&str, &[Scenario]); 20] = [
     ("verify_max", STARTERS),
     ("leave_open", &[Start]),
     ("start_delay", &[Start]),
-    ("queues", &[Drain, Start]),
+    ("namespaces", &[Activities, Drain, Histories, OneAtATime, Signals, Soak, Start, Timers]),
+    ("queues", &[Activities, Drain, OneAtATime, Signals, Soak, Start, Timers]),
     ("server_data", &[Soak]),
     ("chart", &[Soak]),
 ];

@@ -33,26 +33,28 @@ pub(super) struct Remote {
     turn: AtomicUsize,
     /// How often a call is repeated at most; as long as its time lasts when it is not said.
     retries_max: Option<u32>,
-    pub namespace: String,
+    /// Never none.
+    namespaces: Vec<String>,
     /// Names of everything this run makes begin with it.
     pub prefix: String,
-    queues: u64,
+    queues: u32,
     /// How many there were of each, and what the first one said.
     errors: Mutex<BTreeMap<String, (u64, String)>>,
 }
 
 impl Remote {
     pub(super) fn new(args: &Args, prefix: &str) -> anyhow::Result<Self> {
-        let Args { address: addresses, connections, namespace, retries, .. } = args;
+        let Args { address: addresses, connections, namespace, namespaces, retries, .. } = args;
         let own = args.tls_cert.as_deref().zip(args.tls_key.as_deref());
         let tls = args.tls_ca.as_deref().map(|ca| tls::client(ca, own)).transpose()?;
         let each = (0..*connections).flat_map(|_| addresses);
         let connections = each.map(|address| Connection::new(address, tls.clone(), args.gzip));
+        let name = |number| if *namespaces == 1 { namespace.clone() } else { format!("{namespace}-{number}") };
         Ok(Self {
             connections: connections.collect::<Result<_, _>>()?,
             turn: AtomicUsize::new(0),
             retries_max: *retries,
-            namespace: namespace.clone(),
+            namespaces: (0..*namespaces).map(name).collect(),
             prefix: prefix.to_owned(),
             queues: args.queues,
             errors: Mutex::default(),
@@ -69,13 +71,25 @@ impl Remote {
         self.prefix.clone()
     }
 
+    /// Where there is only one.
+    pub(super) fn namespace(&self) -> String {
+        self.namespace_of(0)
+    }
+
+    /// Of that workflow, where there may be several.
+    pub(super) fn namespace_of(&self, number: u64) -> String {
+        let at = usize::try_from(number % self.namespaces.len() as u64).expect("less than a length");
+        self.namespaces[at].clone()
+    }
+
+    /// Where there is only one.
     pub(super) fn queue(&self) -> String {
         format!("{}-queue", self.prefix)
     }
 
-    /// Of that operation, where there may be several.
+    /// Of that workflow, where there may be several.
     pub(super) fn queue_of(&self, number: u64) -> String {
-        if self.queues == 1 { self.queue() } else { format!("{}-{}", self.queue(), number % self.queues) }
+        if self.queues == 1 { self.queue() } else { format!("{}-{}", self.queue(), number % u64::from(self.queues)) }
     }
 
     pub(super) fn workflow_id(&self, number: u64) -> String {
@@ -191,12 +205,13 @@ impl Remote {
     /// All events from the page that `token` names; from the first one when it is empty.
     pub(super) async fn history(
         &self,
+        namespace: &str,
         execution: &WorkflowExecution,
         token: Vec<u8>,
         deadline: Instant,
     ) -> Result<Vec<HistoryEvent>, Status> {
         let request = |next_page_token| GetWorkflowExecutionHistoryRequest {
-            namespace: self.namespace.clone(),
+            namespace: namespace.to_owned(),
             execution: Some(execution.clone()),
             next_page_token,
             ..Default::default()
@@ -208,11 +223,12 @@ impl Remote {
     /// All events, oldest first, by pages that go back.
     pub(super) async fn history_from_the_end(
         &self,
+        namespace: &str,
         execution: &WorkflowExecution,
         deadline: Instant,
     ) -> Result<Vec<HistoryEvent>, Status> {
         let request = |next_page_token| GetWorkflowExecutionHistoryReverseRequest {
-            namespace: self.namespace.clone(),
+            namespace: namespace.to_owned(),
             execution: Some(execution.clone()),
             next_page_token,
             ..Default::default()

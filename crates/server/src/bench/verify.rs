@@ -76,7 +76,8 @@ pub(super) async fn histories(remote: &Remote, plan: Plan, issued: u64, failed: 
     while workflow < issued && unreadable < UNREADABLE_MAX {
         if !failed.contains(&workflow) {
             let id = remote.workflow_id(workflow);
-            match remote.history(&remote.execution(workflow), Vec::new(), Instant::now() + READ_PATIENCE).await {
+            let (namespace, execution) = (remote.namespace_of(workflow), remote.execution(workflow));
+            match remote.history(&namespace, &execution, Vec::new(), Instant::now() + READ_PATIENCE).await {
                 Err(status) => {
                     unreadable += 1;
                     verdict.problem(format!("{id} cannot be read: {}", status.message()));

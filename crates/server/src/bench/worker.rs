@@ -38,6 +38,7 @@ pub(super) struct Worker {
     remote: Arc<Remote>,
     meter: Arc<Meter>,
     plan: Plan,
+    namespace: String,
     queue: String,
     sticky: bool,
     cache: Mutex<HashMap<String, Run>>,
@@ -45,9 +46,10 @@ pub(super) struct Worker {
 }
 
 impl Worker {
-    pub(super) fn new(remote: Arc<Remote>, meter: Arc<Meter>, plan: Plan, sticky: bool) -> Self {
-        let queue = remote.queue();
-        Self { remote, meter, plan, queue, sticky, cache: Mutex::default(), accepted: AtomicU64::new(0) }
+    /// For the namespace and the queue of the workflow with that number.
+    pub(super) fn new(remote: Arc<Remote>, meter: Arc<Meter>, plan: Plan, number: u32, sticky: bool) -> Self {
+        let (namespace, queue) = (remote.namespace_of(number.into()), remote.queue_of(number.into()));
+        Self { remote, meter, plan, namespace, queue, sticky, cache: Mutex::default(), accepted: AtomicU64::new(0) }
     }
 
     /// How many workflows the server accepted as completed from here.
@@ -69,7 +71,7 @@ impl Worker {
 
     async fn poll_workflows(self: Arc<Self>, queue: TaskQueue) {
         let request = PollWorkflowTaskQueueRequest {
-            namespace: self.remote.namespace.clone(),
+            namespace: self.namespace.clone(),
             task_queue: Some(queue),
             identity: self.remote.identity(),
             ..Default::default()
@@ -106,7 +108,7 @@ impl Worker {
             task_token: task.task_token,
             commands,
             identity: self.remote.identity(),
-            namespace: self.remote.namespace.clone(),
+            namespace: self.namespace.clone(),
             sticky_attributes: self.sticky.then(|| StickyExecutionAttributes {
                 worker_task_queue: Some(sticky_queue(&self.queue)),
                 schedule_to_start_timeout: STICKY_TIMEOUT.try_into().ok(),
@@ -136,7 +138,7 @@ impl Worker {
     ) -> Result<Run, Status> {
         let deadline = Instant::now() + RESPOND_PATIENCE;
         if !next_page.is_empty() {
-            events.extend(self.remote.history(execution, next_page, deadline).await?);
+            events.extend(self.remote.history(&self.namespace, execution, next_page, deadline).await?);
         }
         let first = events.first().map_or(0, |event| event.event_id);
         let cached = self.cache.lock().unwrap_or_else(PoisonError::into_inner).remove(&execution.run_id);
@@ -144,7 +146,7 @@ impl Worker {
             _ if first == 1 => Run::new(),
             Some(run) if run.next_event_id == first => run.resumed(),
             _ => {
-                events = self.remote.history(execution, Vec::new(), deadline).await?;
+                events = self.remote.history(&self.namespace, execution, Vec::new(), deadline).await?;
                 Run::new()
             }
         };
@@ -163,7 +165,7 @@ impl Worker {
 
     async fn poll_activities(self: Arc<Self>) {
         let request = PollActivityTaskQueueRequest {
-            namespace: self.remote.namespace.clone(),
+            namespace: self.namespace.clone(),
             task_queue: Some(normal_queue(&self.queue)),
             identity: self.remote.identity(),
             ..Default::default()
@@ -185,7 +187,7 @@ impl Worker {
             task_token: task.task_token,
             result: Some(payloads(activity(number(task.input.as_ref())))),
             identity: self.remote.identity(),
-            namespace: self.remote.namespace.clone(),
+            namespace: self.namespace.clone(),
             ..Default::default()
         };
         // An error was counted where it happened; the activity's own timeout repeats it.
