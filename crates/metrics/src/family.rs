@@ -2,7 +2,8 @@
 
 use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasherDefault, Hasher};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use arc_swap::ArcSwapOption;
 use xxhash_rust::xxh3::xxh3_64;
@@ -21,37 +22,44 @@ pub(crate) type Labels<const N: usize> = [Arc<str>; N];
 /// they are counted as one.
 ///
 /// They are looked up all the time and hardly ever change, so a change makes a new map: readers that
-/// had to lock one would wait for each other longer than the rest takes.
+/// had to lock one would wait for each other longer than the rest takes. There are several, so that each is soon copied.
 pub(crate) struct Family<const N: usize, Cell> {
     names: [&'static str; N],
-    series: ArcSwapOption<All<N, Cell>>,
-    /// Held by who makes the next map.
+    maps: [ArcSwapOption<Map<N, Cell>>; MAPS],
+    /// In all of them.
+    count: AtomicUsize,
+    /// Held by who makes the next of any.
     changing: Mutex<()>,
 }
 
-type All<const N: usize, Cell> = HashMap<u64, Series<N, Cell>, BuildHasherDefault<AsIs>>;
+const MAPS: usize = 32;
+
+type Map<const N: usize, Cell> = HashMap<u64, Series<N, Cell>, BuildHasherDefault<AsIs>>;
 type Series<const N: usize, Cell> = (Labels<N>, Arc<Cell>);
 
 impl<const N: usize, Cell> Family<N, Cell> {
     pub(crate) const fn new(names: [&'static str; N]) -> Self {
-        Self { names, series: ArcSwapOption::const_empty(), changing: Mutex::new(()) }
+        let maps = [const { ArcSwapOption::const_empty() }; MAPS];
+        Self { names, maps, count: AtomicUsize::new(0), changing: Mutex::new(()) }
     }
 
     pub(crate) const fn names(&self) -> &[&'static str; N] {
         &self.names
     }
 
-    fn change<T>(&self, change: impl FnOnce(&mut All<N, Cell>) -> T) -> T {
-        let _changing = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut series = self.series.load().as_deref().cloned().unwrap_or_default();
-        let result = change(&mut series);
-        self.series.store(Some(Arc::new(series)));
-        result
+    /// By bits that the map itself has no use for.
+    fn map_of(&self, hash: u64) -> &ArcSwapOption<Map<N, Cell>> {
+        &self.maps[(hash >> 32) as usize % MAPS]
+    }
+
+    fn lock(&self) -> MutexGuard<'_, ()> {
+        self.changing.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Does something to the series with these labels.
     pub(crate) fn with<T>(&self, labels: [&str; N], new: impl Fn() -> Cell, act: impl FnOnce(&Cell) -> T) -> T {
-        if let Some((_, cell)) = self.series.load().as_ref().and_then(|all| all.get(&hash(labels))) {
+        let hash = hash(labels);
+        if let Some((_, cell)) = self.map_of(hash).load().as_ref().and_then(|map| map.get(&hash)) {
             return act(cell);
         }
         act(&self.cell(labels, new))
@@ -59,50 +67,69 @@ impl<const N: usize, Cell> Family<N, Cell> {
 
     /// The series with these labels, made when it is not there.
     pub(crate) fn cell(&self, labels: [&str; N], new: impl Fn() -> Cell) -> Arc<Cell> {
-        if let Some(all) = self.series.load().as_ref()
-            && let Some((_, cell)) = all.get(&hash(self.place(all, labels)))
-        {
-            return Arc::clone(cell);
+        if let Ok(cell) = self.find(labels) {
+            return cell;
         }
-        self.change(|all| {
-            let labels = self.place(all, labels);
-            let (_, cell) = all.entry(hash(labels)).or_insert_with(|| (labels.map(Arc::from), Arc::new(new())));
-            Arc::clone(cell)
+        let _changing = self.lock();
+        self.find(labels).unwrap_or_else(|labels| {
+            let (hash, cell) = (hash(labels), Arc::new(new()));
+            let mut map = self.map_of(hash).load().as_deref().cloned().unwrap_or_default();
+            map.insert(hash, (labels.map(Arc::from), Arc::clone(&cell)));
+            self.map_of(hash).store(Some(Arc::new(map)));
+            self.count.fetch_add(1, Ordering::Relaxed);
+            cell
         })
     }
 
-    /// Under which labels it is counted: those of users are not told apart any more once the family is full.
-    fn place<'a>(&self, all: &All<N, Cell>, mut labels: [&'a str; N]) -> [&'a str; N] {
-        if all.len() >= SERIES_MAX && !all.contains_key(&hash(labels)) {
-            for (label, name) in labels.iter_mut().zip(self.names) {
-                if FREE.contains(&name) {
-                    *label = OTHER;
-                }
-            }
+    /// Where it is counted, or the labels of the series that is to be made for it. Those of users are not told apart any
+    /// more once the family is full.
+    fn find<'a>(&self, mut labels: [&'a str; N]) -> Result<Arc<Cell>, [&'a str; N]> {
+        let get = |labels| {
+            let hash = hash(labels);
+            Some(Arc::clone(&self.map_of(hash).load().as_ref()?.get(&hash)?.1))
+        };
+        if let Some(cell) = get(labels) {
+            return Ok(cell);
         }
-        labels
+        if self.count.load(Ordering::Relaxed) < SERIES_MAX {
+            return Err(labels);
+        }
+        for (label, _) in labels.iter_mut().zip(self.names).filter(|(_, name)| FREE.contains(name)) {
+            *label = OTHER;
+        }
+        get(labels).ok_or(labels)
     }
 
     /// Forgets all series but those with these labels.
     pub(crate) fn keep_only(&self, labels: &[[&str; N]]) {
-        let kept: HashSet<u64> = labels.iter().map(|labels| hash(*labels)).collect();
-        if self.series.load().as_ref().is_some_and(|all| all.keys().any(|hash| !kept.contains(hash))) {
-            self.change(|series| series.retain(|hash, _| kept.contains(hash)));
-        }
+        self.forget_others(labels, |_| false);
     }
 
     /// The same if it is nearly full; what was counted together stays, too.
     pub(crate) fn make_room(&self, labels: &[[&str; N]]) {
-        let Some(all) = self.series.load_full().filter(|all| all.len() >= SERIES_MAX * 3 / 4) else { return };
-        let known = all.values().map(|(labels, _)| labels.each_ref().map(|label| &**label));
-        let kept: Vec<_> = known.filter(|labels| labels.contains(&OTHER)).chain(labels.iter().copied()).collect();
-        self.keep_only(&kept);
+        if self.count.load(Ordering::Relaxed) >= SERIES_MAX * 3 / 4 {
+            self.forget_others(labels, |labels| labels.iter().any(|label| **label == *OTHER));
+        }
+    }
+
+    fn forget_others(&self, labels: &[[&str; N]], is_spared: impl Fn(&Labels<N>) -> bool) {
+        let kept: HashSet<u64, BuildHasherDefault<AsIs>> = labels.iter().map(|labels| hash(*labels)).collect();
+        let stays = |(hash, (labels, _)): &(&u64, &Series<N, Cell>)| kept.contains(*hash) || is_spared(labels);
+        let _changing = self.lock();
+        for place in &self.maps {
+            let Some(map) = place.load_full().filter(|map| !map.iter().all(|entry| stays(&entry))) else { continue };
+            let rest: Map<N, Cell> = map.iter().filter(stays).map(|(hash, series)| (*hash, series.clone())).collect();
+            self.count.fetch_sub(map.len() - rest.len(), Ordering::Relaxed);
+            place.store(Some(Arc::new(rest)));
+        }
     }
 
     /// In the order of their labels.
     pub(crate) fn all(&self) -> Vec<Series<N, Cell>> {
-        let series = self.series.load();
-        let mut all: Vec<_> = series.iter().flat_map(|all| all.values().cloned()).collect();
+        let mut all = Vec::new();
+        for map in &self.maps {
+            all.extend(map.load().iter().flat_map(|map| map.values().cloned()));
+        }
         all.sort_by(|(left, _), (right, _)| left.cmp(right));
         all
     }
@@ -134,7 +161,7 @@ impl Hasher for AsIs {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::{AtomicU64, Ordering};
+    use std::sync::atomic::AtomicU64;
 
     use super::*;
 
@@ -172,6 +199,14 @@ mod tests {
         family.make_room(&[["q7"]]);
         add(&family, ["new"]);
         assert_eq!(names(), [OTHER, "new", "q7"]);
+    }
+
+    #[test]
+    fn a_new_series_copies_few_others() {
+        let family = Family::new(["namespace"]);
+        (0..SERIES_MAX).for_each(|number| add(&family, [&format!("tenant-{number}")]));
+        let largest = family.maps.iter().filter_map(|map| Some(map.load().as_ref()?.len())).max();
+        assert!(largest < Some(2 * SERIES_MAX / MAPS), "{largest:?}");
     }
 
     #[test]
