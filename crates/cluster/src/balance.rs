@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use crate::Services;
 use crate::metadata::Registry;
 use crate::metadata::proto::replica_record::State;
-use crate::placement::leaders::{Candidates, assign};
+use crate::placement::leaders::{Assignment, Candidates};
 use crate::replicas::Replicas;
 
 /// How long a node must have been eligible before leaders go there: one that dies again at
@@ -40,6 +40,7 @@ impl Balance {
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut eligible_since: BTreeMap<NodeId, Instant> = BTreeMap::new();
         let mut led_since: BTreeMap<ShardId, (Term, Instant)> = BTreeMap::new();
+        let mut assignment = Assignment::default();
         loop {
             let now = ticks.tick().await;
             let is_old = |since: Instant, age| now.saturating_duration_since(since) >= age;
@@ -58,7 +59,7 @@ impl Balance {
             let settled = eligible_since.iter().filter(|(_, since)| is_old(**since, SETTLED_AFTER));
             let settled: Vec<NodeId> = settled.map(|(node, _)| *node).collect();
             let due = led_since.iter().filter(|(_, (_, since))| is_old(*since, TENURE)).map(|(shard, _)| *shard);
-            for (shard, target) in self.moves(due, &settled) {
+            for (shard, target) in self.moves(due, &settled, &mut assignment) {
                 let Some(replica) = replicas.get(&shard) else { continue };
                 match replica.group.transfer_leader(target).await {
                     Ok(()) => tracing::info!(%shard, %target, "leadership handed over to spread it"),
@@ -69,7 +70,12 @@ impl Balance {
     }
 
     /// Which of the shards that this node leads another one of `nodes` should lead.
-    fn moves(&self, led: impl Iterator<Item = ShardId>, nodes: &[NodeId]) -> Vec<(ShardId, NodeId)> {
+    fn moves(
+        &self,
+        led: impl Iterator<Item = ShardId>,
+        nodes: &[NodeId],
+        assignment: &mut Assignment,
+    ) -> Vec<(ShardId, NodeId)> {
         let candidates = self.registry.read(|table| {
             let shards = table.shards().map(|record| {
                 let voters = record.replicas.iter().filter(|replica| replica.state() == State::Voter);
@@ -78,7 +84,7 @@ impl Balance {
             });
             shards.collect::<Vec<_>>()
         });
-        let leaders = assign(&candidates);
+        let leaders = assignment.of(candidates);
         let moves = led.filter_map(|shard| Some((shard, *leaders.get(&shard)?)));
         moves.filter(|(_, leader)| *leader != self.this).take(MOVES_MAX).collect()
     }

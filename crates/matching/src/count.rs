@@ -1,12 +1,16 @@
 //! What is counted of polls and tasks, and the backlogs as those who watch see them.
 
 use std::collections::BTreeMap;
+use std::ops::Bound;
 use std::time::Duration;
 
 use base::Timestamp;
 
 use crate::Handle;
 use crate::key::Key;
+
+/// Looked at in one go when somebody watches.
+const PIECE_PARTITIONS: usize = 256;
 
 impl Key {
     /// As metrics tell it apart: the queues that workers have for themselves are one.
@@ -67,39 +71,60 @@ impl Waiting {
 }
 
 /// Those that have waited longest keep their names. The others are one for each of the two kinds.
-fn at_most(series_max: usize, queues: BTreeMap<Queue, Waiting>) -> BTreeMap<Queue, Waiting> {
+fn at_most(series_max: usize, mut queues: Vec<(Queue, Waiting)>) -> Vec<(Queue, Waiting)> {
     if queues.len() <= series_max {
         return queues;
     }
-    let mut queues = Vec::from_iter(queues);
-    queues.sort_by_key(|(_, waiting)| (waiting.oldest.is_none(), waiting.oldest));
-    let others = queues.split_off(series_max - 2);
-    let mut queues = BTreeMap::from_iter(queues);
-    for ((_, _, kind), waiting) in others {
-        let other = (metrics::OTHER.to_owned(), metrics::OTHER.to_owned(), kind);
-        queues.entry(other).or_default().add(waiting.tasks, waiting.oldest);
+    let age = |waiting: &Waiting| (waiting.oldest.is_none(), waiting.oldest);
+    queues.select_nth_unstable_by(series_max - 2, |(one, left), (other, right)| {
+        age(left).cmp(&age(right)).then_with(|| one.cmp(other))
+    });
+    let mut others = BTreeMap::<&'static str, Waiting>::new();
+    for ((_, _, kind), waiting) in queues.drain(series_max - 2..) {
+        others.entry(kind).or_default().add(waiting.tasks, waiting.oldest);
     }
+    let other = || metrics::OTHER.to_owned();
+    queues.extend(others.into_iter().map(|(kind, waiting)| ((other(), other(), kind), waiting)));
     queues
 }
 
 impl Handle {
-    /// Brings the metrics that tell how queues are up to date. To be called when somebody looks.
-    #[expect(clippy::cast_precision_loss, reason = "nobody counts billions of tasks one by one")]
-    pub fn observe(&self) {
-        let mut queues = BTreeMap::<Queue, Waiting>::new();
-        let state = self.lock();
-        let owned = state.partitions.iter().filter(|(_, slot)| slot.disowned.is_none());
-        for (key, slot) in owned {
-            let queue = (slot.namespace.clone(), key.label().to_owned(), key.kind());
-            let waiting = queues.entry(queue).or_default();
-            for backlog in slot.backlog().values() {
-                waiting.add(backlog.count, backlog.oldest);
+    /// The queues that this node owns. All polls wait for the lock, and get it between the pieces.
+    fn queues(&self) -> Vec<(Queue, Waiting)> {
+        let (mut queues, mut after) = (foldhash::HashMap::<Queue, Waiting>::default(), None);
+        loop {
+            let piece;
+            (piece, after) = self.piece(after);
+            for (queue, Waiting { tasks, oldest }) in piece {
+                queues.entry(queue).or_default().add(tasks, oldest);
+            }
+            if after.is_none() {
+                return queues.into_iter().collect();
             }
         }
-        let loaded = state.partitions.len();
-        drop(state);
+    }
+
+    /// Of the next partitions, and the last of them if there may be more.
+    fn piece(&self, after: Option<Key>) -> (Vec<(Queue, Waiting)>, Option<Key>) {
+        let state = self.lock();
+        let rest = state.partitions.range((after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded));
+        let slots: Vec<_> = rest.take(PIECE_PARTITIONS).collect();
+        let owned = slots.iter().filter(|(_, slot)| slot.disowned.is_none()).map(|(key, slot)| {
+            let mut waiting = Waiting::default();
+            slot.backlog().values().for_each(|backlog| waiting.add(backlog.count, backlog.oldest));
+            ((slot.namespace.clone(), key.label().to_owned(), key.kind()), waiting)
+        });
+        (owned.collect(), slots.get(PIECE_PARTITIONS - 1).map(|(key, _)| (*key).clone()))
+    }
+
+    /// Brings the metrics that tell how queues are up to date. To be called when somebody looks, and not
+    /// by a worker of the runtime: it goes through all partitions.
+    #[expect(clippy::cast_precision_loss, reason = "nobody counts billions of tasks one by one")]
+    pub fn observe(&self) {
+        let queues = self.queues();
+        let loaded = self.lock().partitions.len();
         // With a queue for each deployment or machine there is no end to their names.
-        let in_use: Vec<_> = queues.keys().map(labels).collect();
+        let in_use: Vec<_> = queues.iter().map(|(queue, _)| labels(queue)).collect();
         for counter in
             [&metrics::POLL_SUCCESS, &metrics::POLL_SUCCESS_SYNC, &metrics::POLL_TIMEOUTS, &metrics::NO_POLLER_TASKS]
         {
@@ -126,7 +151,7 @@ mod tests {
         let queues = [("a", 0, None), ("b", 2, at(30)), ("c", 3, at(20)), ("d", 5, at(10)), ("e", 0, None)];
         let queues =
             queues.map(|(name, tasks, oldest)| (("ns".into(), name.into(), "Activity"), Waiting { tasks, oldest }));
-        let shown = at_most(3, queues.into());
+        let shown = BTreeMap::from_iter(at_most(3, queues.into()));
         let shown: Vec<_> =
             shown.iter().map(|((_, name, _), waiting)| (&**name, waiting.tasks, waiting.oldest)).collect();
         assert_eq!(shown, [(metrics::OTHER, 5, at(20)), ("d", 5, at(10))]);

@@ -264,6 +264,24 @@ impl<P, K: Ord + Clone, T> Partition<P, K, T> {
         self.pollers.iter().map(|(poller, parked)| (*poller, &parked.payload))
     }
 
+    /// If it is parked.
+    pub(crate) fn poller(&self, poller: PollerId) -> Option<&P> {
+        self.pollers.get(&poller).map(|parked| &parked.payload)
+    }
+
+    /// Gives back what maps keep when they are empty: a node of each, which is more than all else of a partition.
+    pub(crate) fn shrink(&mut self) {
+        fn shrink<K, V>(map: &mut BTreeMap<K, V>) {
+            if map.is_empty() {
+                *map = BTreeMap::new();
+            }
+        }
+        shrink(&mut self.pollers);
+        shrink(&mut self.waiting);
+        shrink(&mut self.resting);
+        shrink(&mut self.known);
+    }
+
     /// Tasks without a poller, those that rest last.
     pub(crate) fn unmatched(&self) -> impl Iterator<Item = (Rank, &T)> {
         let waiting = self.waiting.iter().map(|(place, (_, payload))| (place.rank, payload));

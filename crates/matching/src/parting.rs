@@ -52,6 +52,10 @@ impl Served {
 
     pub(crate) fn expire(&mut self, now: Duration) {
         self.0.retain(|_, last| last.wait(now).is_some());
+        if self.0.is_empty() {
+            // An empty map keeps its last node.
+            self.0 = BTreeMap::new();
+        }
     }
 }
 

@@ -99,7 +99,7 @@ impl Handle {
     fn tasks_before(&self, key: &Key, ask: &Poll) -> Option<Duration> {
         let (worker, now) = (ask.worker_instance_key(), self.now());
         let state = self.lock();
-        if !matches!(ask, Poll::Activity(_)) || !state.worker_is_gone(worker, now) {
+        if !matches!(ask, Poll::Activity(_)) || !state.gone_workers.contains(worker, now) {
             return None;
         }
         state.partitions.get(key)?.served.wait(worker, now)
@@ -163,7 +163,7 @@ impl Handle {
                 });
             }
             // Its worker may have announced its shutdown while the poll was matched with what it did not get.
-            let is_gone = self.lock().worker_is_gone(ticket.ask.worker_instance_key(), self.now());
+            let is_gone = self.lock().gone_workers.contains(ticket.ask.worker_instance_key(), self.now());
             if is_gone || Instant::now() >= end {
                 return Ok(Bytes::new());
             }
@@ -182,7 +182,7 @@ impl Handle {
         if state.draining {
             return Err(Error::Unavailable("the node is shutting down".to_owned()));
         }
-        if state.worker_is_gone(ask.worker_instance_key(), now) {
+        if state.gone_workers.contains(ask.worker_instance_key(), now) {
             return Ok(None);
         }
         if state.polls >= config.pollers_max {
@@ -197,6 +197,7 @@ impl Handle {
         slot.set_limits(Limits { worker: ask.rate(), ..slot.limits }, config.dispatch_rate_max, now);
         state.polls += 1;
         let poller = PollerId(state.next_number());
+        state.polls_by_worker.enter(ask.worker_instance_key(), poller, key);
         drop(state);
         let (line, waiter) = Line::of(poll.id, ask);
         let mut ticket = Ticket {
@@ -351,6 +352,7 @@ impl Drop for Ticket<'_> {
         let now = self.handle.now();
         let mut state = self.handle.lock();
         state.polls -= 1;
+        state.polls_by_worker.leave(self.ask.worker_instance_key(), self.poller);
         if let Some(slot) = state.partitions.get_mut(self.key) {
             slot.used = now;
             if self.serving.is_some() {

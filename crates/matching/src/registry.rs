@@ -10,6 +10,7 @@
 mod query;
 
 use std::collections::BTreeMap;
+use std::ops::Bound;
 use std::time::Duration;
 
 use api::Error;
@@ -96,15 +97,12 @@ impl Registry {
     /// The query or the page token makes no sense.
     pub(crate) fn list(&self, namespace_id: &str, request: &ListWorkersRequest) -> Result<ListWorkersResponse, Error> {
         let query = Query::parse(&request.query)?;
-        let workers = self.matching(namespace_id, &query, request.include_system_workers);
-        let mut response = ListWorkersResponse::default();
         let after = page_start(&request.next_page_token)?;
+        let workers = self.matching(namespace_id, after, &query, request.include_system_workers);
+        let mut response = ListWorkersResponse::default();
         let page_max = usize::try_from(request.page_size).ok().filter(|size| *size > 0).unwrap_or(usize::MAX);
         let mut bytes = 0;
         for heartbeat in workers {
-            if after.as_ref().is_some_and(|after| heartbeat.worker_instance_key <= *after) {
-                continue;
-            }
             if response.workers.len() >= page_max || bytes >= PAGE_BYTES_MAX {
                 let last = response.workers.last().map(|worker| worker.worker_instance_key.clone());
                 let token = WorkerPageToken { last_worker_instance_key: last.unwrap_or_default(), is_token: true };
@@ -127,7 +125,7 @@ impl Registry {
         request: &CountWorkersRequest,
     ) -> Result<CountWorkersResponse, Error> {
         let query = Query::parse(&request.query)?;
-        let count = self.matching(namespace_id, &query, request.include_system_workers).count();
+        let count = self.matching(namespace_id, None, &query, request.include_system_workers).count();
         Ok(CountWorkersResponse { count: i64::try_from(count).unwrap_or(i64::MAX) })
     }
 
@@ -152,11 +150,14 @@ impl Registry {
     fn matching<'a>(
         &'a self,
         namespace_id: &'a str,
+        after: Option<String>,
         query: &'a Query,
         include_system: bool,
     ) -> impl Iterator<Item = &'a WorkerHeartbeat> {
+        let key = |instance_key| (namespace_id.to_owned(), instance_key);
+        let start = after.map_or_else(|| Bound::Included(key(String::new())), |after| Bound::Excluded(key(after)));
         self.workers
-            .range((namespace_id.to_owned(), String::new())..)
+            .range((start, Bound::Unbounded))
             .take_while(move |((id, _), _)| id == namespace_id)
             .map(|(_, known)| &known.heartbeat)
             .filter(move |heartbeat| include_system || !heartbeat.task_queue.starts_with(INTERNAL_QUEUE_PREFIX))

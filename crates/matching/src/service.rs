@@ -26,10 +26,10 @@ use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
 use crate::key::{self, Key};
-use crate::matcher::{Input, PollerId};
+use crate::matcher::Input;
 use crate::poll::Polling;
 use crate::registry::{Bounds, Registry};
-use crate::state::{Asking, Effects, GoneWorker, Host, Limits, State, Step};
+use crate::state::{Asking, Effects, Host, Limits, State, Step};
 use crate::{Config, Upstream};
 
 /// How long a shard may take to take back a task of a silent sticky queue. After that the
@@ -302,9 +302,9 @@ impl Handle {
         let sticky = Key::sticky(namespace_id, &cancel.sticky_queue);
         let mut state = self.lock();
         if !worker.is_empty() {
-            let gone = GoneWorker { namespace_id: namespace_id.to_owned(), until: now + config.worker_shutdown_memory };
-            state.remember_gone_worker(worker, gone, config.worker_shutdowns_max);
-            for (key, poller, identity) in polls_of(&state, namespace_id, worker) {
+            let until = now + config.worker_shutdown_memory;
+            state.gone_workers.remember(worker, namespace_id, until, config.worker_shutdowns_max);
+            for (key, poller, identity) in state.polls_of(namespace_id, worker) {
                 if let Some(slot) = state.partitions.get_mut(&key) {
                     slot.workers.forget(&identity);
                 }
@@ -322,7 +322,7 @@ impl Handle {
         if node == self.inner.upstream.this_node() {
             return;
         }
-        let gone = self.lock().gone_workers();
+        let gone = self.lock().gone_workers.to_vec();
         for (worker_instance_key, namespace_id) in gone {
             let cancel = CancelPolls { worker_instance_key, ..CancelPolls::default() };
             let request = MatchingRequest {
@@ -435,14 +435,6 @@ fn body(body: Bytes) -> Taken {
 
 fn encoded(message: &impl Message) -> Taken {
     body(message.encode_to_vec().into())
-}
-
-/// The parked polls of one worker, in all queues of its namespace, and who they said they are.
-fn polls_of(state: &State, namespace_id: &str, worker: &str) -> Vec<(Key, PollerId, String)> {
-    let slots = state.partitions.iter().filter(|(key, _)| key.namespace_id == namespace_id);
-    let polls = slots.flat_map(|(key, slot)| slot.matcher.pollers().map(move |(poller, waiter)| (key, poller, waiter)));
-    let of_worker = polls.filter(|(_, _, waiter)| waiter.ask.worker_instance_key() == worker);
-    of_worker.map(|(key, poller, waiter)| (key.clone(), poller, waiter.ask.identity().to_owned())).collect()
 }
 
 /// A request that our own nodes never send.

@@ -6,6 +6,7 @@
 mod leases;
 mod line;
 mod offer;
+mod shutdowns;
 mod sweep;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -22,10 +23,11 @@ use tokio::sync::oneshot;
 pub(crate) use self::leases::{Asking, Leases};
 use self::line::Line;
 use self::offer::Room;
+use self::shutdowns::{GoneWorkers, PollsByWorker};
 use crate::Config;
-use crate::key::Key;
+use crate::key::{self, Key};
 use crate::limiter::{Limiter, effective};
-use crate::matcher::{Input, Output, Partition, Place, Rank, Settings, Task};
+use crate::matcher::{Input, Output, Partition, Place, PollerId, Rank, Settings, Task};
 use crate::parting::{Served, Serving};
 use crate::statistics::{Backlog, Backlogs, Rates, Workers};
 
@@ -284,20 +286,13 @@ impl Slot {
     }
 }
 
-/// A worker that announced its shutdown.
-pub(crate) struct GoneWorker {
-    pub(crate) namespace_id: String,
-    /// How long that is remembered.
-    pub(crate) until: Duration,
-}
-
 pub(crate) struct State {
     room: Room,
     pub leases: Leases,
     pub partitions: BTreeMap<Key, Slot>,
     pub queries: BTreeMap<u64, oneshot::Sender<QueryEnd>>,
-    /// By their instance keys.
-    gone_workers: BTreeMap<String, GoneWorker>,
+    pub gone_workers: GoneWorkers,
+    pub polls_by_worker: PollsByWorker,
     /// Polls being served: parked, or starting a task.
     pub polls: usize,
     /// Tasks of all partitions.
@@ -321,7 +316,8 @@ impl State {
             leases: Leases::default(),
             partitions: BTreeMap::new(),
             queries: BTreeMap::new(),
-            gone_workers: BTreeMap::new(),
+            gone_workers: GoneWorkers::default(),
+            polls_by_worker: PollsByWorker::default(),
             polls: 0,
             tasks: 0,
             draining: false,
@@ -438,21 +434,15 @@ impl State {
         effects
     }
 
-    pub(crate) fn remember_gone_worker(&mut self, worker_instance_key: &str, worker: GoneWorker, max: usize) {
-        if self.gone_workers.len() >= max {
-            let oldest = self.gone_workers.iter().min_by_key(|(_, worker)| worker.until).map(|(key, _)| key.clone());
-            oldest.map(|key| self.gone_workers.remove(&key));
-        }
-        self.gone_workers.insert(worker_instance_key.to_owned(), worker);
-    }
-
-    pub(crate) fn worker_is_gone(&self, worker_instance_key: &str, now: Duration) -> bool {
-        self.gone_workers.get(worker_instance_key).is_some_and(|worker| now < worker.until)
-    }
-
-    /// The workers that are gone, with the ids of their namespaces.
-    pub(crate) fn gone_workers(&self) -> Vec<(String, String)> {
-        self.gone_workers.iter().map(|(key, worker)| (key.clone(), worker.namespace_id.clone())).collect()
+    /// The parked polls of one worker, in all queues of its namespace, and who they said they are.
+    pub(crate) fn polls_of(&self, namespace_id: &str, worker: &str) -> Vec<(Key, PollerId, String)> {
+        let parked = |(poller, stem)| {
+            let mut slots = key::with_stem(&self.partitions, stem).filter(|(key, _)| key.namespace_id == namespace_id);
+            let (key, waiter) = slots.find_map(|(key, slot)| Some((key, slot.matcher.poller(poller)?)))?;
+            (waiter.ask.worker_instance_key() == worker)
+                .then(|| (key.clone(), poller, waiter.ask.identity().to_owned()))
+        };
+        self.polls_by_worker.of(worker).filter_map(parked).collect()
     }
 
     fn end_queries(&mut self, effects: &mut Effects) {

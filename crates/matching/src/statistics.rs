@@ -132,34 +132,54 @@ impl Seen {
 
 /// The workers that polled lately, by identity.
 #[derive(Clone, PartialEq, Debug, Default)]
-pub(crate) struct Workers(BTreeMap<String, Seen>);
+pub(crate) struct Workers {
+    /// In boxes: most queues have one worker, and a node of the map has room for eleven.
+    all: BTreeMap<String, Box<Seen>>,
+    /// Who was silent for longest when all were looked at, the stalest last. In a fleet of more than are remembered
+    /// each poll pushes one out.
+    stalest: Vec<(Timestamp, String)>,
+}
 
 impl Workers {
     pub(crate) fn len(&self) -> usize {
-        self.0.len()
+        self.all.len()
     }
 
     /// Past `max` identities the one silent for longest is forgotten.
     pub(crate) fn note(&mut self, identity: &str, seen: Seen, max: usize) {
-        if let Some(known) = self.0.get_mut(identity) {
-            *known = seen;
+        if let Some(known) = self.all.get_mut(identity) {
+            **known = seen;
             return;
         }
-        if self.0.len() >= max {
-            let stalest = self.0.iter().min_by_key(|(_, seen)| seen.last_access).map(|(identity, _)| identity.clone());
-            stalest.map(|identity| self.0.remove(&identity));
+        if self.all.len() >= max {
+            self.forget_stalest();
         }
-        self.0.insert(identity.to_owned(), seen);
+        self.all.insert(identity.to_owned(), Box::new(seen));
+    }
+
+    fn forget_stalest(&mut self) {
+        while !self.all.is_empty() {
+            let Some((last_access, identity)) = self.stalest.pop() else {
+                let mut all: Vec<_> = self.all.iter().map(|(identity, seen)| (seen.last_access, identity)).collect();
+                all.sort_by_key(|(last_access, _)| *last_access);
+                all.truncate(all.len().div_ceil(4));
+                self.stalest = all.into_iter().rev().map(|(at, identity)| (at, identity.clone())).collect();
+                continue;
+            };
+            if self.all.get(&identity).is_some_and(|seen| seen.last_access == last_access) {
+                return self.forget(&identity);
+            }
+        }
     }
 
     /// The worker went away; another of the same name is back with its next poll.
     pub(crate) fn forget(&mut self, identity: &str) {
-        self.0.remove(identity);
+        self.all.remove(identity);
     }
 
     /// Those seen at or after `since`, ordered by identity.
     pub(crate) fn since(&self, since: Timestamp) -> Vec<PollerInfo> {
-        let recent = self.0.iter().filter(|(_, seen)| seen.last_access >= since);
+        let recent = self.all.iter().filter(|(_, seen)| seen.last_access >= since);
         recent.map(|(identity, seen)| poller_info(identity, seen)).collect()
     }
 }
@@ -177,6 +197,8 @@ fn poller_info(identity: &str, seen: &Seen) -> PollerInfo {
 
 #[cfg(test)]
 mod tests {
+    use base::{Entropy as _, SeededEntropy};
+
     use super::*;
 
     fn seconds(seconds: u64) -> Duration {
@@ -193,14 +215,33 @@ mod tests {
         assert!(rate.at(seconds(299 + 300)) < 0.01);
     }
 
+    fn seen(second: u64) -> Seen {
+        let last_access = Timestamp::from_millis(second * 1000);
+        Seen { last_access, rate_per_second: 1.0, capabilities: None, deployment_options: None }
+    }
+
+    #[test]
+    fn of_a_large_fleet_those_are_remembered_that_polled_last() {
+        let (entropy, mut workers, mut latest) = (SeededEntropy::new(1), Workers::default(), Vec::new());
+        for second in 0..5000 {
+            let identity = (entropy.next_u64() % 60).to_string();
+            latest.retain(|other| *other != identity);
+            if entropy.next_u64().is_multiple_of(10) {
+                workers.forget(&identity);
+            } else {
+                workers.note(&identity, seen(second), 40);
+                latest.insert(0, identity);
+                latest.truncate(40);
+            }
+            assert!(
+                workers.len() == latest.len() && latest.iter().all(|one| workers.all.contains_key(one)),
+                "{second}"
+            );
+        }
+    }
+
     #[test]
     fn the_stalest_worker_makes_room() {
-        let seen = |second: u64| Seen {
-            last_access: Timestamp::from_millis(second * 1000),
-            rate_per_second: 1.0,
-            capabilities: None,
-            deployment_options: None,
-        };
         let mut workers = Workers::default();
         for (identity, second) in [("b", 2), ("a", 3), ("c", 1), ("c", 5), ("d", 4)] {
             workers.note(identity, seen(second), 3);

@@ -32,9 +32,10 @@ fn by_place<'a>(settings: &'a Settings, key: &str) -> Values<'a> {
     values
 }
 
-/// Those that the `others` do not have as they are; a key may have thousands: `4194304, 8388608 (namespace orders)`
+/// At the places where the `others` differ; a key may have thousands: `4194304, not set (namespace orders)`
 fn shown(values: &Values<'_>, others: &Values<'_>) -> String {
-    let one = |(constraints, value): (&&Constraints, &&Value)| {
+    let one = |constraints: &Constraints| {
+        let value = values.get(constraints).map_or_else(|| "not set".to_owned(), ToString::to_string);
         let Constraints { namespace, task_queue, task_type } = constraints;
         let places = [
             namespace.as_ref().map(|name| format!("namespace {name}")),
@@ -42,10 +43,14 @@ fn shown(values: &Values<'_>, others: &Values<'_>) -> String {
             task_type.map(|kind| format!("{kind:?}")),
         ];
         let places: Vec<String> = places.into_iter().flatten().collect();
-        if places.is_empty() { value.to_string() } else { format!("{value} ({})", places.join(", ")) }
+        if places.is_empty() { value } else { format!("{value} ({})", places.join(", ")) }
     };
-    let own: Vec<String> = values.iter().filter(|(place, value)| others.get(*place) != Some(value)).map(one).collect();
-    if own.is_empty() { "not set".to_owned() } else { own.join(", ") }
+    if values.is_empty() {
+        return "not set".to_owned();
+    }
+    let differs = |place: &&Constraints| values.get(place) != others.get(place);
+    let places: BTreeSet<&Constraints> = values.keys().chain(others.keys()).copied().filter(differs).collect();
+    places.into_iter().map(one).collect::<Vec<_>>().join(", ")
 }
 
 #[cfg(test)]
@@ -70,6 +75,7 @@ mod tests {
         assert_eq!(told(&[], &[all, orders]), "not set -> 5, 7 (namespace orders)");
         assert_eq!(told(&[all, orders], &[all, (8, Some("orders"))]), "7 (namespace orders) -> 8 (namespace orders)");
         assert_eq!(told(&[all, orders], &[orders]), "5 -> not set");
+        assert_eq!(told(&[all], &[all, orders]), "not set (namespace orders) -> 7 (namespace orders)");
         assert_eq!(told(&[all], &[(6, None), all]), "5 -> 6");
     }
 }

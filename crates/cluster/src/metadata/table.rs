@@ -62,8 +62,10 @@ pub(crate) enum LoadError {
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(crate) struct Table {
     cluster: Option<ClusterRecord>,
-    by_id: BTreeMap<String, Arc<Namespace>>,
-    by_name: BTreeMap<String, Arc<Namespace>>,
+    /// Every request asks these two. Their order is never seen.
+    by_id: foldhash::HashMap<String, Arc<Namespace>>,
+    by_name: foldhash::HashMap<String, Arc<Namespace>>,
+    ids: BTreeSet<String>,
     /// The ids of those that are deleted, and not yet removed.
     deleted: BTreeSet<String>,
     shards: BTreeMap<u32, ShardRecord>,
@@ -181,7 +183,7 @@ impl Table {
 
     /// Those whose id comes after this one, in the order of their ids. No id is empty.
     pub(crate) fn namespaces_after(&self, id: &str) -> impl Iterator<Item = &Arc<Namespace>> {
-        self.by_id.range::<str, _>((Bound::Excluded(id), Bound::Unbounded)).map(|(_, namespace)| namespace)
+        self.ids.range::<str, _>((Bound::Excluded(id), Bound::Unbounded)).map(|id| &self.by_id[id])
     }
 
     pub(crate) fn deleted_namespaces(&self) -> &BTreeSet<String> {
@@ -403,6 +405,7 @@ impl Table {
         } else {
             self.deleted.remove(&id);
         }
+        self.ids.insert(id.clone());
         if let Some(older) = self.by_id.insert(id, Arc::clone(&namespace)) {
             self.by_name.remove(&older.name);
         }
@@ -418,6 +421,7 @@ impl Table {
                     && let Some(gone) = self.by_id.remove(id)
                 {
                     self.by_name.remove(&gone.name);
+                    self.ids.remove(id);
                     self.deleted.remove(id);
                 }
             }
@@ -448,7 +452,7 @@ impl Table {
         keys.extend(self.nodes.keys().map(|id| key(NODE, &id.to_be_bytes())));
         keys.extend(self.dynamic.keys().map(|name| key(DYNAMIC, name.as_bytes())));
         if *start < key(NAMESPACE + 1, &[]) {
-            keys.extend(self.by_id.keys().map(|id| key(NAMESPACE, id.as_bytes())));
+            keys.extend(self.ids.iter().map(|id| key(NAMESPACE, id.as_bytes())));
         }
         let first = start.strip_prefix(&*key(TASK_QUEUE, &[])).and_then(task_queue_of);
         let queues = self.task_queues_from(first.as_ref().map_or("", |first| &first.namespace_id));

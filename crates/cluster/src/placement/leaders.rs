@@ -14,10 +14,26 @@ pub(crate) struct Candidates {
     pub(crate) nodes: Vec<NodeId>,
 }
 
+/// The last answer of [`assign`], whose cost grows faster than the shards. It is asked all the time, and seldom another.
+#[derive(Default)]
+pub(crate) struct Assignment {
+    shards: Vec<Candidates>,
+    leaders: BTreeMap<ShardId, NodeId>,
+}
+
+impl Assignment {
+    pub(crate) fn of(&mut self, shards: Vec<Candidates>) -> &BTreeMap<ShardId, NodeId> {
+        if shards != self.shards {
+            *self = Self { leaders: assign(&shards), shards };
+        }
+        &self.leaders
+    }
+}
+
 /// Each shard has an order of its own among its nodes, so that little changes when one of them
 /// comes or goes. Where that leaves a node with two more than another one could have, one of them
 /// goes there.
-pub(crate) fn assign(shards: &[Candidates]) -> BTreeMap<ShardId, NodeId> {
+fn assign(shards: &[Candidates]) -> BTreeMap<ShardId, NodeId> {
     let first = |candidates: &Candidates| {
         let nodes = &candidates.nodes;
         let first = nodes.iter().copied().min_by_key(|node| rank(candidates.shard.0.into(), *node, nodes));
@@ -66,6 +82,14 @@ mod tests {
                 let counts = counts(&leaders, nodes);
                 assert!(counts.iter().max().unwrap() - counts.iter().min().unwrap() <= 1, "{counts:?}");
             }
+        }
+    }
+
+    #[test]
+    fn an_assignment_follows_its_candidates() {
+        let mut assignment = Assignment::default();
+        for (count, nodes) in [(0, 3), (9, 3), (9, 3), (9, 2), (10, 2)] {
+            assert_eq!(*assignment.of(shards(count, nodes)), assign(&shards(count, nodes)));
         }
     }
 

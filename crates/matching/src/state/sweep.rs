@@ -50,7 +50,7 @@ impl State {
                 all.push(self.close(&key, now));
             }
         }
-        self.gone_workers.retain(|_, worker| now < worker.until);
+        self.gone_workers.expire(now);
         if now >= self.tidied + TIDY_INTERVAL {
             self.tidy(now, config);
             all.extend(self.make_room(now, config));
@@ -78,6 +78,7 @@ impl State {
         self.partitions.retain(|key, slot| {
             debug_assert!(!slot.waits_for_time() || self.watched.contains(key), "{key:?} is not watched");
             slot.served.expire(now);
+            slot.matcher.shrink();
             // An idle one is not among the wakes: those have a task and a poller.
             !now.checked_sub(config.idle_unload).is_some_and(|since| slot.is_idle(since))
         });
