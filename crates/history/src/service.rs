@@ -24,7 +24,7 @@ use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use crate::answers::{self, AnswerRoom};
-use crate::shard::{self, Answer, Ask, Attempt, Budget, Context, Gates, Input, Link};
+use crate::shard::{self, Answer, Ask, Attempt, Budget, Context, Gates, Input, Link, NamespaceLimits};
 use crate::{Config, ConfigError, error};
 
 /// How long a request waits for a leader that is about to be ready, before the router asks
@@ -49,6 +49,7 @@ struct Common {
     config: Config,
     budget: Arc<Budget>,
     gates: Arc<Gates>,
+    limits: Arc<NamespaceLimits>,
     answers: AnswerRoom,
     kv: Arc<dyn Kv>,
     router: Router,
@@ -102,7 +103,8 @@ impl Service {
             router: router.clone(),
             namespaces: namespaces.clone(),
         };
-        let common = Common { config, budget, gates, answers, kv, router, namespaces, clock, entropy };
+        let limits = Arc::new(NamespaceLimits::new(config.limits.clone()));
+        let common = Common { config, budget, gates, limits, answers, kv, router, namespaces, clock, entropy };
         let (stop, handle) = (CancellationToken::new(), Handle { inner: Arc::new(inner) });
         let mut service = Self { hosted, common, new: Vec::new(), stop, handle };
         service.follow();
@@ -150,7 +152,8 @@ impl Service {
             if shards.iter().any(|known| known.group.is(&group)) {
                 continue;
             }
-            let Common { config, budget, gates, answers, kv, router, namespaces, clock, entropy } = &self.common;
+            let Common { config, budget, gates, limits, answers, kv, router, namespaces, clock, entropy } =
+                &self.common;
             let context = Context {
                 shard,
                 cells,
@@ -158,6 +161,7 @@ impl Service {
                 config: config.clone(),
                 budget: Arc::clone(budget),
                 gates: Arc::clone(gates),
+                limits: Arc::clone(limits),
                 answers: answers.clone(),
                 kv: Arc::clone(kv),
                 router: router.clone(),

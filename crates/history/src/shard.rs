@@ -71,6 +71,7 @@ pub(crate) use gates::Gates;
 pub(crate) use history::empty_page;
 pub(crate) use input::{Answer, Ask, Attempt, Input, Progress, QueryDispatch, QueryOutcome, UpdateWait};
 use leader::{Ended, Leader, Stop};
+pub(crate) use limits::NamespaceLimits;
 pub(crate) use requests::waits_for_room;
 
 use crate::Config;
@@ -89,6 +90,7 @@ pub(crate) struct Context {
     pub(crate) config: Config,
     pub(crate) budget: Arc<Budget>,
     pub(crate) gates: Arc<Gates>,
+    pub(crate) limits: Arc<NamespaceLimits>,
     pub(crate) answers: AnswerRoom,
     pub(crate) kv: Arc<dyn Kv>,
     pub(crate) router: Router,

@@ -120,7 +120,8 @@ impl Leader {
 
     /// Into any run. The reset will be refused then, unless much of it was there twice.
     fn is_more_than_fits(&mut self, chain: &Chain) -> bool {
-        let limits = self.limits.of_namespace(&self.context.namespaces, chain.base.workflow.namespace_id.as_str());
+        let limits =
+            self.context.limits.of_namespace(&self.context.namespaces, chain.base.workflow.namespace_id.as_str());
         chain.kept_bytes > limits.history_size_bytes_max
             || i64::try_from(chain.kept_events).unwrap_or(i64::MAX) > limits.history_events_max
     }

@@ -137,7 +137,7 @@ impl Leader {
     pub(super) fn kind_command<K: Kind>(&mut self, key: &WorkflowKey, command: K::Command) -> Result<K::Reply, Fault> {
         let before = self.load_kind::<K>(key)?.cloned().unwrap_or_default();
         let now = self.read_clock();
-        let limits = self.limits.of_namespace(&self.context.namespaces, key.namespace_id.as_str());
+        let limits = self.context.limits.of_namespace(&self.context.namespaces, key.namespace_id.as_str());
         let decided = guarded(|| {
             let Decision { changes, reply } = before.decide(command, now, &limits)?;
             let mut state = before.clone();

@@ -38,7 +38,6 @@ use super::errands::{Errand, Errands, Origin};
 use super::flood::Flood;
 use super::input::{Answer, Input, ReplyTo};
 use super::kinds::Kept;
-use super::limits::NamespaceLimits;
 use super::news::{self, News};
 use super::pace::Pace;
 use super::query::BufferedQuery;
@@ -134,7 +133,6 @@ pub(super) struct Leader {
     // Ordered, so that callers are woken in one order when a term ends.
     pub(super) queries: BTreeMap<RunKey, Vec<BufferedQuery>>,
     pub(super) readers: Readers,
-    pub(super) limits: NamespaceLimits,
     pub(super) reclaim: Reclaim,
     pub(super) chains: Chains,
     pub(super) archival: Archival,
@@ -191,7 +189,6 @@ impl Leader {
             paces: Paces::default(),
             queries: BTreeMap::new(),
             readers: Readers::default(),
-            limits: NamespaceLimits::new(config.limits.clone()),
             reclaim: Reclaim::default(),
             chains: Chains::default(),
             archival: Archival::new(),

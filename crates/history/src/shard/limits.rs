@@ -1,32 +1,37 @@
 //! What a command is decided by: the node's limits, what operators have set for the cluster
 //! and for the namespace, what the namespace has registered and how long it keeps closed runs.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError, RwLock};
 
-use cluster::{Dynamic, Namespaces, Place};
+use cluster::{Dynamic, Namespace, Namespaces, Place};
 use execution::Limits;
 use execution::workflow::Command;
 
 use crate::run::RunKey;
 
-/// Namespaces remembered; the rest is looked up again.
-const NAMESPACES_MAX: usize = 1000;
+/// Namespaces remembered, also those that were deleted since; then all are made anew.
+const NAMESPACES_MAX: usize = 50_000;
 
-pub(super) struct NamespaceLimits {
+/// One for all shards of a node: each of them has runs of every namespace.
+pub(crate) struct NamespaceLimits {
     common: Arc<Limits>,
-    /// By namespace id, with the version that was looked at.
-    known: BTreeMap<String, (u64, Arc<Limits>)>,
-    /// What `known` was made with.
+    known: RwLock<Known>,
+}
+
+#[derive(Default)]
+struct Known {
+    /// By namespace id, with the version that was looked at. Its order is never seen.
+    limits: foldhash::HashMap<String, (u64, Arc<Limits>)>,
+    /// What they were made with.
     dynamic: Dynamic,
 }
 
 impl NamespaceLimits {
-    pub(super) fn new(common: Limits) -> Self {
-        Self { common: Arc::new(common), known: BTreeMap::new(), dynamic: Dynamic::default() }
+    pub(crate) fn new(common: Limits) -> Self {
+        Self { common: Arc::new(common), known: RwLock::default() }
     }
 
-    pub(super) fn of(&mut self, namespaces: &Namespaces, run: &RunKey, command: &Command) -> Arc<Limits> {
+    pub(super) fn of(&self, namespaces: &Namespaces, run: &RunKey, command: &Command) -> Arc<Limits> {
         let is_start = matches!(command, Command::StartWorkflowTask(_) | Command::StartActivityTask(_));
         if is_start && namespaces.dynamic().is_empty() {
             // They write no attribute and close nothing.
@@ -35,30 +40,37 @@ impl NamespaceLimits {
         self.of_namespace(namespaces, run.workflow.namespace_id.as_str())
     }
 
-    pub(super) fn of_namespace(&mut self, namespaces: &Namespaces, id: &str) -> Arc<Limits> {
+    pub(super) fn of_namespace(&self, namespaces: &Namespaces, id: &str) -> Arc<Limits> {
         let Some(namespace) = namespaces.by_id(id) else { return Arc::clone(&self.common) };
         let dynamic = namespaces.dynamic();
-        if !dynamic.is_same(&self.dynamic) {
-            self.known.clear();
-            self.dynamic = dynamic;
+        let known = self.known.read().unwrap_or_else(PoisonError::into_inner);
+        match known.limits.get(id) {
+            Some((version, limits)) if *version == namespace.version && dynamic.is_same(&known.dynamic) => {
+                Arc::clone(limits)
+            }
+            _ => {
+                drop(known);
+                self.make(&namespace, dynamic)
+            }
         }
-        if let Some((version, limits)) = self.known.get(id)
-            && *version == namespace.version
-        {
-            return Arc::clone(limits);
-        }
+    }
+
+    /// Another shard may have newer ones already. Then the next that asks makes those again.
+    fn make(&self, namespace: &Namespace, dynamic: Dynamic) -> Arc<Limits> {
         let custom = base::custom_attributes(&namespace.config.custom_search_attribute_aliases);
         let mut limits = Limits {
             search_attributes: Some(Arc::new(custom)),
             retention: Some(namespace.retention),
             ..(*self.common).clone()
         };
-        tune(&mut limits, &self.dynamic, &namespace.name);
+        tune(&mut limits, &dynamic, &namespace.name);
         let limits = Arc::new(limits);
-        if self.known.len() >= NAMESPACES_MAX {
-            self.known.clear();
-        }
-        self.known.insert(id.to_owned(), (namespace.version, Arc::clone(&limits)));
+        let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
+        // What is replaced is freed when other shards need not wait for that.
+        let is_void = !dynamic.is_same(&known.dynamic) || known.limits.len() >= NAMESPACES_MAX;
+        let _void = is_void.then(|| std::mem::replace(&mut *known, Known { dynamic, ..Known::default() }));
+        known.limits.insert(namespace.id.as_str().to_owned(), (namespace.version, Arc::clone(&limits)));
+        drop(known);
         limits
     }
 }

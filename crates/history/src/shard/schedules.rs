@@ -56,7 +56,7 @@ impl Leader {
         caller: &Caller,
         request: &wf::DescribeScheduleRequest,
     ) -> Result<Answer, Fault> {
-        let limits = self.limits.of_namespace(&self.context.namespaces, &caller.namespace_id);
+        let limits = self.context.limits.of_namespace(&self.context.namespaces, &caller.namespace_id);
         let state = self.schedule(&caller.workflow(&request.schedule_id))?;
         Ok(Answer::message(&state.describe(limits.search_attributes.as_deref())))
     }
