@@ -15,6 +15,7 @@ mod numbers;
 mod packed;
 mod texts;
 
+mod cache;
 mod runs;
 mod segment;
 mod shelf;
@@ -22,6 +23,7 @@ mod shelf;
 mod narrow;
 mod noted;
 mod part;
+mod parts;
 mod recent;
 mod select;
 mod spaces;
@@ -48,7 +50,6 @@ use self::build::Building;
 use self::demand::Demand;
 use self::noted::Noted;
 use self::recent::RecentRow;
-use self::runs::RunName;
 use self::segment::{CELL, ROWS_MAX, RUN_ID, WORKFLOW_ID};
 use self::shelf::Shelf;
 use self::spaces::{Recent, Space, Spaces};
@@ -188,7 +189,7 @@ impl Index {
             return Some(View { shelf, rows, head: Vec::new(), parts: Vec::new() });
         };
         let head = space.head.iter().filter_map(|(key, recent)| Some((cell_of(key)?, Arc::clone(&recent.row))));
-        Some(View { shelf, rows, head: head.collect(), parts: space.parts.clone() })
+        Some(View { shelf, rows, head: head.collect(), parts: space.parts.as_slice().to_vec() })
     }
 }
 
@@ -216,8 +217,13 @@ impl State {
                     building.forget(key);
                 }
                 let Some(run) = inner.rows.run(key) else { return };
-                self.leave_head(&run.namespace_id, key);
-                self.outdate(&run);
+                let recent = self.spaces.change(&run.namespace_id, |space| {
+                    space.outdate(&run);
+                    space.head.remove(key)
+                });
+                if let Some(recent) = recent {
+                    self.noted.release(recent.noted);
+                }
             }
             Op::DeleteRange { start, end } => {
                 self.has_noted_range = true;
@@ -258,7 +264,7 @@ impl State {
 
     /// What the segments say of the run is so no more.
     fn outdate(&mut self, run: &Run) {
-        self.spaces.change(&run.namespace_id, |space| space.outdate(RunName::of(&run.workflow_id, &run.run_id)));
+        self.spaces.change(&run.namespace_id, |space| space.outdate(run));
     }
 
     fn put(&mut self, key: &[u8], run: Run, row: RecentRow, noted: u64) {
@@ -266,7 +272,7 @@ impl State {
             // The key may be part of something larger, which must not be kept for its sake.
             let before = space.head.insert(Bytes::copy_from_slice(key), Recent { row: Arc::new(row), noted });
             if before.is_none() {
-                space.outdate(RunName::of(&run.workflow_id, &run.run_id));
+                space.outdate(&run);
             }
             before
         });
@@ -286,7 +292,7 @@ impl State {
 
 /// A replica is whole cells, for which two bytes of each row are enough.
 fn outdate_range(space: &mut Space, inner: &Inner, start: &[u8], end: &[u8]) -> Result<(), ShelfError> {
-    for part in &mut space.parts {
+    for part in space.parts.change_each() {
         let stored = Arc::clone(&part.stored);
         if let [Ok(start), Ok(end)] = [start, end].map(|cell| cell.try_into().map(u16::from_be_bytes)) {
             let segment = inner.shelf.read(&stored, |name, is_of_numbers| name == CELL && is_of_numbers)?;

@@ -49,11 +49,10 @@ impl Part {
         }
     }
 
-    /// The same, by the name of a run.
-    pub(super) fn outdate_run(&mut self, name: RunName) {
-        if let Some(row) = self.stored.runs.find(name) {
-            self.outdate(row);
-        }
+    /// The same, by the name of a run. Says whether it was alive here.
+    pub(super) fn outdate_run(&mut self, name: RunName) -> bool {
+        let row = self.stored.runs.find(name).filter(|row| self.is_alive(*row));
+        row.map(|row| self.outdate(row)).is_some()
     }
 
     pub(super) fn has_run(&self, name: RunName) -> bool {

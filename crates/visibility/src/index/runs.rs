@@ -1,7 +1,7 @@
 //! Where the runs of a segment are, to find the one that has changed.
 //!
-//! Every change of a run asks all segments, and nearly all of them have nothing to say. Run ids begin with the time, so
-//! that most can tell from the least and the greatest of theirs, which leaves one comparison for each segment.
+//! Of a run that has changed nearly all segments have nothing to say. Run ids begin with the time, so
+//! that most can tell from the least and the greatest of theirs.
 
 use std::sync::Arc;
 
@@ -14,18 +14,24 @@ use super::segment::first_row;
 /// Of the beginnings of a segment's hashes, for each row. One in so many is found in vain.
 const BEGINNINGS_PER_ROW: usize = 16;
 
+/// The first eight bytes of a run id, which change about once a minute.
+pub(super) type Minute = u64;
+
 /// Names a run within its namespace.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RunName {
     hash: u64,
-    /// The first eight bytes of the run id, which change about once a minute.
-    id: u64,
+    minute: Minute,
 }
 
 impl RunName {
     pub(super) fn of(workflow_id: &str, run_id: &str) -> Self {
         let hash = xxh3_64([run_id, workflow_id].concat().as_bytes());
-        Self { hash, id: run_id.as_bytes().first_chunk().copied().map_or(0, u64::from_be_bytes) }
+        Self { hash, minute: run_id.as_bytes().first_chunk().copied().map_or(0, u64::from_be_bytes) }
+    }
+
+    pub(super) fn minute(self) -> Minute {
+        self.minute
     }
 }
 
@@ -48,7 +54,7 @@ impl Runs {
         let mut runs: Vec<(u64, u64)> = names.iter().map(|name| name.hash).zip(0..).collect();
         runs.sort_unstable();
         let (hashes, rows): (Vec<u64>, Vec<u64>) = runs.into_iter().unzip();
-        let ids = names.iter().map(|name| name.id);
+        let ids = names.iter().map(|name| name.minute);
         let ids = ids.clone().min().zip(ids.max()).map(|(least, greatest)| IndexRunIds { least, greatest });
         Self::new(Packed::of(&hashes), Packed::of(&rows), ids)
     }
@@ -63,9 +69,13 @@ impl Runs {
         Self { hashes, rows, ids, beginnings: beginnings.into() }
     }
 
+    pub(super) fn spans(&self, minute: Minute) -> bool {
+        self.ids.is_none_or(|ids| (ids.least..=ids.greatest).contains(&minute))
+    }
+
     fn may_hold(&self, name: RunName) -> bool {
         let (word, bit) = beginning_of(name.hash, self.beginnings.len());
-        self.ids.is_none_or(|ids| (ids.least..=ids.greatest).contains(&name.id)) && self.beginnings[word] & bit != 0
+        self.spans(name.minute) && self.beginnings[word] & bit != 0
     }
 
     /// The row of a run. That two runs have one hash is less likely than that the disk lies.

@@ -10,7 +10,7 @@
 //! F2 04 | segment | column | piece   a piece of an IndexColumn
 //! ```
 
-use std::collections::HashMap;
+use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use api::internal::{IndexChanges, IndexColumn, IndexColumnName, IndexRange, IndexSegment};
@@ -18,6 +18,7 @@ use bytes::{Bytes, BytesMut};
 use prost::Message;
 use storage::{Batch, Kv, KvError, Op, Scan};
 
+use super::cache::{Cache, Column};
 use super::numbers::Numbers;
 use super::runs::{RunName, Runs};
 use super::segment::{Extent, Segment};
@@ -37,6 +38,9 @@ const VERSION: u8 = 1;
 const PIECE_BYTES: usize = 2 << 20;
 /// Rows read at a time.
 const PAGE_ROWS: usize = 256;
+
+/// Remembered, to be shared.
+const LAYOUTS_MAX: usize = 16;
 
 /// The column that says where runs are.
 const RUNS: &str = "";
@@ -59,13 +63,20 @@ impl From<ShelfError> for api::Error {
 pub(super) struct Shelf {
     kv: Arc<dyn Kv>,
     cache: Mutex<Cache>,
+    /// Those of the last segments. Most have the same, and in a small one they would be most of its memory.
+    layouts: Mutex<VecDeque<Layout>>,
 }
+
+/// The columns of a segment.
+type Layout = Arc<[IndexColumnName]>;
 
 /// A segment that is kept there.
 #[derive(Debug)]
 pub(super) struct Stored {
     pub(super) id: u64,
+    /// Without its columns.
     record: IndexSegment,
+    columns: Layout,
     pub(super) runs: Runs,
     /// Known once a list has read its times.
     pub(super) extent: OnceLock<Extent>,
@@ -88,36 +99,6 @@ impl Stored {
 /// With one bit for each of its rows that is not out of date; none: all are so.
 type Kept = (Stored, Option<Vec<u64>>);
 
-#[derive(Default)]
-struct Cache {
-    /// By segment and column.
-    columns: HashMap<(u64, usize), Cached>,
-    bytes: usize,
-    bytes_max: usize,
-    /// Counts uses.
-    clock: u64,
-}
-
-struct Cached {
-    column: Column,
-    used: u64,
-}
-
-#[derive(Clone)]
-enum Column {
-    Numbers(Numbers),
-    Texts(Texts),
-}
-
-impl Column {
-    fn size(&self) -> usize {
-        match self {
-            Self::Numbers(numbers) => numbers.packed.size(),
-            Self::Texts(texts) => texts.size(),
-        }
-    }
-}
-
 fn key(table: u8, number: u64) -> Vec<u8> {
     [&[PREFIX, table], &number.to_be_bytes()[..]].concat()
 }
@@ -134,7 +115,17 @@ fn number_of(key: &[u8]) -> u64 {
 impl Shelf {
     /// Columns in memory take up to `cache_bytes_max`.
     pub(super) fn new(kv: Arc<dyn Kv>, cache_bytes_max: usize) -> Self {
-        Self { kv, cache: Mutex::new(Cache { bytes_max: cache_bytes_max, ..Cache::default() }) }
+        Self { kv, cache: Mutex::new(Cache::new(cache_bytes_max)), layouts: Mutex::default() }
+    }
+
+    fn stored(&self, id: u64, mut record: IndexSegment, runs: Runs) -> Stored {
+        let columns = std::mem::take(&mut record.columns);
+        let mut layouts = self.layouts.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = layouts.iter().position(|layout| **layout == columns).and_then(|at| layouts.remove(at));
+        let columns = known.unwrap_or_else(|| columns.into());
+        layouts.push_front(Arc::clone(&columns));
+        layouts.truncate(LAYOUTS_MAX);
+        Stored { id, record, columns, runs, extent: OnceLock::new() }
     }
 
     /// Writes a segment, which is not one of the index before its record is: see
@@ -163,12 +154,13 @@ impl Shelf {
         let rows = u32::try_from(segment.rows).expect("the rows of a segment");
         let record =
             IndexSegment { namespace_id: namespace_id.to_owned(), rows, columns, size_bytes, run_ids: runs.ids };
-        Ok(Stored { id, record, runs, extent: OnceLock::new() })
+        Ok(self.stored(id, record, runs))
     }
 
     /// The segment is one of the index from now on.
     pub(super) fn place(batch: &mut Batch, segment: &Stored) {
-        batch.put(key(SEGMENT, segment.id), segment.record.encode_to_vec());
+        let record = IndexSegment { columns: segment.columns.to_vec(), ..segment.record.clone() };
+        batch.put(key(SEGMENT, segment.id), record.encode_to_vec());
     }
 
     /// And from now on it is none any more. Its columns stay for those who still read them.
@@ -188,11 +180,11 @@ impl Shelf {
     /// Removes the columns of a segment that nobody reads any more.
     pub(super) fn remove(&self, segment: &Stored) -> Result<(), ShelfError> {
         let mut batch = Batch::default();
-        for (index, column) in segment.record.columns.iter().enumerate() {
+        for (index, column) in segment.columns.iter().enumerate() {
             (0..column.pieces).for_each(|piece| batch.delete(piece_key(segment.id, index, piece)));
         }
         let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
-        for index in 0..segment.record.columns.len() {
+        for index in 0..segment.columns.len() {
             cache.forget((segment.id, index));
         }
         drop(cache);
@@ -203,7 +195,7 @@ impl Shelf {
     /// numbers.
     pub(super) fn read(&self, stored: &Stored, is_wanted: impl Fn(&str, bool) -> bool) -> Result<Segment, ShelfError> {
         let mut segment = Segment { rows: stored.rows(), ..Segment::default() };
-        for (index, name) in stored.record.columns.iter().enumerate() {
+        for (index, name) in stored.columns.iter().enumerate() {
             if name.name == RUNS || !is_wanted(&name.name, name.numbers) {
                 continue;
             }
@@ -264,7 +256,7 @@ impl Shelf {
                 words.iter().map(|word| u64::from_le_bytes(*word)).collect()
             });
             let runs = Runs::new(hashes, rows, record.run_ids);
-            segments.push((Stored { id, record, runs, extent: OnceLock::new() }, alive));
+            segments.push((self.stored(id, record, runs), alive));
         }
         Ok(Some(segments))
     }
@@ -346,33 +338,6 @@ impl Shelf {
             let Some((last, _)) = page.last() else { return Ok(all) };
             scan.start = std::ops::Bound::Excluded(last.clone());
             all.extend(page);
-        }
-    }
-}
-
-impl Cache {
-    fn get(&mut self, of: (u64, usize)) -> Option<Column> {
-        self.clock += 1;
-        let cached = self.columns.get_mut(&of)?;
-        cached.used = self.clock;
-        Some(cached.column.clone())
-    }
-
-    fn put(&mut self, of: (u64, usize), column: Column) {
-        self.forget(of);
-        self.bytes += column.size();
-        self.columns.insert(of, Cached { column, used: self.clock });
-        while self.bytes > self.bytes_max {
-            let Some(oldest) = self.columns.iter().min_by_key(|(_, cached)| cached.used).map(|(of, _)| *of) else {
-                return;
-            };
-            self.forget(oldest);
-        }
-    }
-
-    fn forget(&mut self, of: (u64, usize)) {
-        if let Some(cached) = self.columns.remove(&of) {
-            self.bytes -= cached.column.size();
         }
     }
 }

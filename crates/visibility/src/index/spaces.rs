@@ -7,8 +7,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::part::Part;
+use super::parts::Parts;
 use super::recent::RecentRow;
 use super::runs::RunName;
+use crate::rows::Run;
 
 /// By the id of their namespace. None is empty.
 #[derive(Default)]
@@ -18,9 +20,9 @@ pub(super) struct Spaces {
     heads: BTreeSet<(usize, Arc<str>)>,
     /// In all heads together.
     head_rows: usize,
-    /// Changed since they were written down.
+    /// Whose segments have changed since they were written down.
     unwritten: BTreeSet<Arc<str>>,
-    /// Changed since they were found to have nothing to merge.
+    /// The same since they were found to have nothing to merge.
     unmerged: BTreeSet<Arc<str>>,
 }
 
@@ -29,7 +31,7 @@ pub(super) struct Spaces {
 pub(super) struct Space {
     /// By key of the row.
     pub(super) head: BTreeMap<Bytes, Recent>,
-    pub(super) parts: Vec<Part>,
+    pub(super) parts: Parts,
 }
 
 /// What changed lately.
@@ -56,11 +58,11 @@ impl Spaces {
             self.heads.remove(&(before, Arc::clone(&id)));
             self.heads.extend((after > 0).then(|| (after, Arc::clone(&id))));
         }
-        if !space.parts.is_empty() {
+        if after == 0 && space.parts.as_slice().is_empty() {
+            self.all.remove(&id);
+        } else if space.parts.take_is_changed() {
             self.unwritten.insert(Arc::clone(&id));
             self.unmerged.insert(id);
-        } else if after == 0 {
-            self.all.remove(&id);
         }
         result
     }
@@ -73,13 +75,13 @@ impl Spaces {
 
     pub(super) fn clear_parts(&mut self) {
         self.all.retain(|_, space| {
-            space.parts.clear();
+            space.parts = Parts::default();
             !space.head.is_empty()
         });
     }
 
     pub(super) fn parts(&self) -> impl Iterator<Item = &Part> {
-        self.all.values().flat_map(|space| &space.parts)
+        self.all.values().flat_map(|space| space.parts.as_slice())
     }
 
     /// Those with rows in their head, the fullest first.
@@ -99,10 +101,8 @@ impl Spaces {
     /// Calls `write` for each part of which rows went out of date since the last time.
     pub(super) fn write_down(&mut self, mut write: impl FnMut(&Part)) {
         for id in std::mem::take(&mut self.unwritten) {
-            let parts = self.all.get_mut(&id).into_iter().flat_map(|space| &mut space.parts);
-            for part in parts.filter(|part| part.is_changed) {
-                write(part);
-                part.is_changed = false;
+            if let Some(space) = self.all.get_mut(&id) {
+                space.parts.write_down(&mut write);
             }
         }
     }
@@ -121,11 +121,11 @@ impl Spaces {
 
 impl Space {
     /// What the segments say of the run is so no more.
-    pub(super) fn outdate(&mut self, name: RunName) {
-        self.parts.iter_mut().for_each(|part| part.outdate_run(name));
+    pub(super) fn outdate(&mut self, run: &Run) {
+        self.parts.outdate(RunName::of(&run.workflow_id, &run.run_id));
     }
 
     pub(super) fn holds(&self, key: &[u8], name: RunName) -> bool {
-        self.head.contains_key(key) || self.parts.iter().any(|part| part.has_run(name))
+        self.head.contains_key(key) || self.parts.as_slice().iter().any(|part| part.has_run(name))
     }
 }

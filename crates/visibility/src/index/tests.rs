@@ -483,6 +483,9 @@ fn the_upkeep_looks_only_at_namespaces_that_have_changed_and_forgets_empty_ones(
     small.catch_up();
     assert_eq!(small.index.locked().spaces.head_rows(), 15, "no head was full, but all together");
     assert_eq!(looks(), (0, 0));
+    write(9, 3..4, true);
+    write(9, 3..4, false);
+    assert_eq!(looks(), (0, 0), "only its head has changed");
     write(9, 0..1, false);
     assert_eq!(looks(), (1, 1));
     (0..40).for_each(|namespace| write(namespace, 0..3, false));

@@ -25,6 +25,8 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
 /// All heads together have room for so many full ones.
 const HEADS: usize = 4;
+/// Only so many are decoded ahead. The others have a small part of all rows each, and may be thousands that nobody lists.
+const DECODED_HEADS: usize = 16;
 /// As many segments of about the same size become one.
 const MERGED: usize = 16;
 /// So many lists of changes that nothing of is left are removed from the store.
@@ -85,7 +87,8 @@ impl Index {
         if !state.demand.look() {
             return;
         }
-        let rows = state.spaces.with_heads().flat_map(|(_, space)| space.head.values()).map(|recent| &recent.row);
+        let fullest = state.spaces.with_heads().take(DECODED_HEADS);
+        let rows = fullest.flat_map(|(_, space)| space.head.values()).map(|recent| &recent.row);
         let rows: Vec<_> = rows.filter(|row| !row.is_decoded()).map(Arc::clone).collect();
         drop(state);
         for row in rows {
@@ -146,7 +149,7 @@ impl Index {
         let mut batch = Batch::default();
         let mut state = self.locked();
         let is_old = |part: &mut Part| old.iter().any(|old| Arc::ptr_eq(&old.stored, &part.stored));
-        let gone: Vec<Part> = state.spaces.change(&namespace_id, |space| space.parts.extract_if(.., is_old).collect());
+        let gone: Vec<Part> = state.spaces.change(&namespace_id, |space| space.parts.take_those(is_old));
         // Otherwise the index is made anew.
         let is_wanted = gone.len() == old.len();
         for (row, (segment, old_row)) in origins.into_iter().enumerate().filter(|_| is_wanted) {
@@ -198,13 +201,13 @@ impl State {
 impl Space {
     /// The segments to be merged next, in their order.
     fn due(&self) -> Option<Vec<Part>> {
-        if let Some(part) = self.parts.iter().find(|part| part.rows_alive() * 2 <= part.stored.rows()) {
+        if let Some(part) = self.parts.as_slice().iter().find(|part| part.rows_alive() * 2 <= part.stored.rows()) {
             return Some(vec![part.clone()]);
         }
         // Sizes that differ by less than a factor of 16.
         let class = |part: &Part| (2 * part.rows_alive()).max(1).ilog(MERGED);
         let mut due = (0..=(2 * ROWS_MAX).ilog(MERGED)).filter_map(|wanted| {
-            let parts: Vec<&Part> = self.parts.iter().filter(|part| class(part) == wanted).collect();
+            let parts: Vec<&Part> = self.parts.as_slice().iter().filter(|part| class(part) == wanted).collect();
             let mut rows = 0;
             let fits = |part: &&&Part| {
                 rows += part.rows_alive();
