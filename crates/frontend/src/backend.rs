@@ -64,7 +64,7 @@ pub trait Backend: Send + Sync + 'static {
     /// A cluster is born with namespaces, but a node that has just joined has still to hear of them.
     fn knows_namespaces(&self) -> bool;
     /// Resolves when it does.
-    async fn has_namespaces(&self) {}
+    async fn wait_for_namespaces(&self) {}
     async fn change_namespace(&self, change: NamespaceChange, deadline: Instant) -> Result<(), Error>;
 
     /// The dynamic configuration as it is now.
@@ -170,7 +170,7 @@ impl Backend for ClusterBackend {
         !self.namespaces.is_empty()
     }
 
-    async fn has_namespaces(&self) {
+    async fn wait_for_namespaces(&self) {
         let mut version = self.namespaces.version();
         while self.namespaces.is_empty() && version.changed().await.is_ok() {}
     }

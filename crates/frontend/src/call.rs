@@ -199,7 +199,7 @@ where
     match request.scope(&call) {
         Ok(scope) => if_admitted(call, |call| boxed(|| handler(call, scope, request))),
         Err(Error::Unavailable(_)) if !call.backend().knows_namespaces() => Box::pin(async move {
-            let heard = call.backend().has_namespaces();
+            let heard = call.backend().wait_for_namespaces();
             // If it does not hear of them, the call says so once more.
             let _ = timeout_at(call.deadline.min(Instant::now() + STARTING_MAX), heard).await;
             let scope = request.scope(&call)?;
