@@ -58,8 +58,8 @@ fn labels((namespace, queue, kind): &Queue) -> [&str; 3] {
 }
 
 #[derive(Default)]
-struct Waiting {
-    tasks: u64,
+pub(crate) struct Waiting {
+    pub(crate) tasks: u64,
     oldest: Option<Timestamp>,
 }
 
@@ -90,7 +90,7 @@ fn at_most(series_max: usize, mut queues: Vec<(Queue, Waiting)>) -> Vec<(Queue, 
 
 impl Handle {
     /// The queues that this node owns. All polls wait for the lock, and get it between the pieces.
-    fn queues(&self) -> Vec<(Queue, Waiting)> {
+    pub(crate) fn queues(&self) -> Vec<(Queue, Waiting)> {
         let (mut queues, mut after) = (foldhash::HashMap::<Queue, Waiting>::default(), None);
         loop {
             let piece;

@@ -47,6 +47,7 @@ async fn a_worker_that_shuts_down_gets_no_more_tasks() {
         bed.offer(WF, true, &["r2"]).await;
         settle().await;
         assert_eq!(bed.log(), ["start r1", "sticky r2"]);
+        assert_eq!(["a", "b"].map(|worker| bed.handle.lock().polls_by_worker.of(worker).count()), [0, 0]);
     })
     .await;
 }

@@ -120,3 +120,16 @@ async fn a_task_delivered_to_a_poll_that_is_dropped_unread_is_not_lost() {
     })
     .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn who_watches_sees_each_queue_once_however_many_there_are() {
+    with_service(|bed| async move {
+        for count in 1..=600 {
+            let queue = PartitionKey { task_queue: count.to_string(), ..key(WF, false) };
+            bed.call(queue, Request::Offer(OfferTasks { tasks: vec![task("r")], ..Default::default() })).await.unwrap();
+            let queues = bed.handle.queues();
+            assert!(queues.len() == count && queues.iter().all(|(_, waiting)| waiting.tasks == 1), "{count}");
+        }
+    })
+    .await;
+}
