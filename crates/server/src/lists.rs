@@ -6,7 +6,7 @@ use api::Error;
 use bytes::Bytes;
 use history::{VisibleRows, VisibleRun};
 use prost::Message;
-use storage::Kv;
+use storage::{Kv, Pairs};
 use temporalio_protos::temporal::api::workflow::v1::WorkflowExecutionInfo;
 use visibility::{Index, IndexedKv, Rows, RowsPage, Run};
 
@@ -39,6 +39,16 @@ impl Rows for HistoryRows {
 
     fn get(&self, run: &Run) -> Result<Option<WorkflowExecutionInfo>, Error> {
         self.0.get(&to(run))?.map(decoded).transpose()
+    }
+
+    fn of_workflow(
+        &self,
+        namespace_id: &str,
+        workflow_id: &str,
+        rows_max: usize,
+        bytes_max: usize,
+    ) -> Result<Pairs, Error> {
+        self.0.of_workflow(namespace_id, workflow_id, rows_max, bytes_max)
     }
 
     fn is_row(&self, key: &[u8]) -> bool {

@@ -12,6 +12,7 @@ use crate::turn::Turn;
 use crate::value::Value;
 
 const CLOSE_TIME: &str = "CloseTime";
+const WORKFLOW_ID: &str = "WorkflowId";
 
 /// See the module.
 #[derive(Clone, PartialEq, Debug)]
@@ -91,6 +92,18 @@ impl Filter {
             Self::All(parts) | Self::Any(parts) => parts.iter().for_each(|part| part.add_fields(fields)),
             Self::One(Condition { field, .. }) if !fields.contains(&field) => fields.push(field),
             Self::One(_) => {}
+        }
+    }
+
+    /// Nothing of another workflow than these matches, as far as that is easily seen.
+    pub(crate) fn workflow_ids(&self) -> Option<&Set> {
+        match self {
+            Self::All(parts) => parts.iter().find_map(Self::workflow_ids),
+            Self::Any(parts) => parts.first().filter(|_| parts.len() == 1)?.workflow_ids(),
+            Self::One(Condition { field, test: Test::In(set), wanted: true }) if field.name() == WORKFLOW_ID => {
+                Some(set)
+            }
+            Self::One(_) => None,
         }
     }
 

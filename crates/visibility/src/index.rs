@@ -19,7 +19,9 @@ mod cache;
 mod runs;
 mod segment;
 mod shelf;
+mod zones;
 
+mod named;
 mod narrow;
 mod noted;
 mod part;
@@ -111,7 +113,7 @@ impl Index {
         cache_bytes_max: usize,
     ) -> Result<Self, Error> {
         assert!(head_rows <= ROWS_MAX / 2, "a head becomes one segment");
-        let shelf = Arc::new(Shelf::new(kv, cache_bytes_max));
+        let shelf = Arc::new(Shelf::new(kv, cache_bytes_max, head_rows / 4));
         let number = shelf.next_number()?;
         let inbox = Mutex::new(Inbox { changes: Vec::new(), number });
         let state = Mutex::new(State { building: Some(Building::new(number)), ..State::default() });

@@ -2,6 +2,7 @@
 
 use api::Error;
 use bytes::Bytes;
+use storage::Pairs;
 use temporalio_protos::temporal::api::workflow::v1::WorkflowExecutionInfo;
 
 /// The rows of this node's replicas.
@@ -12,6 +13,16 @@ pub trait Rows: Send + Sync + 'static {
 
     /// One row as it is now; none when the run is gone.
     fn get(&self, run: &Run) -> Result<Option<WorkflowExecutionInfo>, Error>;
+
+    /// The rows of one workflow's runs as the store has them, the last first. They end with the one that brings them to so many,
+    /// or their keys and values to so many bytes.
+    fn of_workflow(
+        &self,
+        namespace_id: &str,
+        workflow_id: &str,
+        rows_max: usize,
+        bytes_max: usize,
+    ) -> Result<Pairs, Error>;
 
     /// Whether a key of the store is one of a row.
     fn is_row(&self, key: &[u8]) -> bool;

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! request ─▶ any node: asks each node of a covering set for its share ─▶ merges ─▶ response
-//!              └─▶ share: from the index; while that is being built, from every row
+//!              └─▶ share: from the rows of the workflows that it names, else from the index, or while that is built from every row
 //! ```
 
 use std::collections::BTreeMap;
@@ -159,8 +159,10 @@ impl Service {
     }
 
     async fn found(&self, asked: &Asked) -> Result<Share, Error> {
-        let (view, turn) = (self.index.view(&asked.namespace_id), &mut Turn::new());
+        let turn = &mut Turn::new();
         let share = async {
+            let named = self.index.view_of_named(&asked.namespace_id, &asked.query.filter, &asked.cells, turn).await?;
+            let view = named.or_else(|| self.index.view(&asked.namespace_id));
             match (&asked.ask, &view) {
                 (Ask::List(list), Some(view)) => self.listed(asked, list, view, turn).await,
                 (Ask::List(list), None) => self.listed_slowly(asked, list, turn).await,

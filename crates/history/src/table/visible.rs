@@ -9,11 +9,11 @@ use api::Error;
 use base::{CELLS, Cell, CellRange};
 use bytes::Bytes;
 use prost::{DecodeError, Message};
-use storage::Kv;
+use storage::{Kv, Pairs, Scan};
 use temporalio_protos::temporal::api::common::v1::WorkflowExecution;
 use temporalio_protos::temporal::api::workflow::v1::WorkflowExecutionInfo;
 
-use super::key::{Table, after_prefix, header, put_id, run_prefix, split, take_id};
+use super::key::{Table, after_prefix, header, put_id, put_workflow, run_prefix, split, take_id};
 use super::scan::CellScan;
 use crate::run::{RunKey, WorkflowKey};
 
@@ -139,6 +139,22 @@ impl VisibleRows {
         Ok(row.map(|row| Self::info(run, &row)))
     }
 
+    /// Those of one workflow as they are stored, until they come to so many or to so many bytes. The last run is the first:
+    /// where retention has removed thousands, the scan ends before it gets to their deletions.
+    pub fn of_workflow(
+        &self,
+        namespace_id: &str,
+        workflow_id: &str,
+        rows_max: usize,
+        bytes_max: usize,
+    ) -> Result<Pairs, Error> {
+        let workflow = WorkflowKey::new(namespace_id, workflow_id);
+        let mut prefix = header(workflow.cell, Table::Visible);
+        put_workflow(&mut prefix, &workflow);
+        let scan = Scan::prefix(prefix, rows_max).up_to_bytes(bytes_max).reversed();
+        self.kv.scan(&scan).map_err(|error| Error::Unavailable(error.to_string()))
+    }
+
     /// The next rows of a namespace, or of all, a bounded number, and where to go on. A row
     /// that is written meanwhile may be among them or not.
     pub fn page(&self, namespace_id: Option<&str>, cursor: Option<Bytes>) -> Result<VisiblePage, Error> {
@@ -205,6 +221,21 @@ mod tests {
         }
         seen.sort_unstable();
         assert_eq!(seen, (0..1000).collect::<Vec<_>>());
+    }
+
+    #[test]
+    fn a_workflow_has_the_rows_of_its_own_runs() {
+        let (kv, mut batch) = (Arc::new(MemoryKv::new()), Batch::default());
+        for (namespace, workflow, run) in [("n", "w", "a"), ("n", "w", "b"), ("n", "wa", "c"), ("m", "w", "d")] {
+            batch.put(key(&WorkflowKey::new(namespace, workflow).run(run)), vec![0; 100]);
+        }
+        kv.write(batch).expect("memory takes it");
+        let rows = VisibleRows::new(kv);
+        let runs = |rows_max, bytes_max| -> String {
+            let pairs = rows.of_workflow("n", "w", rows_max, bytes_max).expect("memory gives it");
+            pairs.iter().map(|(key, _)| VisibleRows::run(key).expect("a key").run_id).collect()
+        };
+        assert_eq!([runs(9, 999), runs(1, 999), runs(9, 100)], ["ba", "b", "b"]);
     }
 
     #[test]

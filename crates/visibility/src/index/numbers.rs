@@ -61,10 +61,7 @@ impl Numbers {
 
     /// By packed number.
     pub(super) fn value(&self, packed: u64, kind: AttributeType) -> Option<Value> {
-        self.unpacked(packed).map(|number| match kind {
-            AttributeType::Datetime => Value::Time(number.into()),
-            _ => Value::Int(number),
-        })
+        self.unpacked(packed).map(|number| value_of(number, kind))
     }
 
     fn unpacked(&self, packed: u64) -> Option<i64> {
@@ -125,6 +122,11 @@ fn first_not(last: u64, passes: impl Fn(u64) -> bool) -> u64 {
         if passes(middle) { start = middle + 1 } else { end = middle }
     }
     start
+}
+
+/// What an attribute of this type has by this number.
+pub(super) fn value_of(number: i64, kind: AttributeType) -> Value {
+    if kind == AttributeType::Datetime { Value::Time(number.into()) } else { Value::Int(number) }
 }
 
 /// None: it has no place in a column of numbers.

@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use super::runs::RunName;
 use super::shelf::Stored;
+use crate::filter::Filter;
 use crate::marks::Marks;
+use crate::turn::Turn;
 
 /// See the module.
 #[derive(Clone, Debug)]
@@ -57,6 +59,15 @@ impl Part {
 
     pub(super) fn has_run(&self, name: RunName) -> bool {
         self.stored.runs.find(name).is_some_and(|row| self.is_alive(row))
+    }
+
+    /// False: by its zones no row that is alive matches.
+    pub(super) async fn may_match(&self, filter: &Filter, turn: &mut Turn) -> bool {
+        let (table, first_alive) = (self.stored.zones(), self.first_alive().unwrap_or(usize::MAX));
+        let mut zones = Marks::all(table.zones.len());
+        zones.keep(turn, 1, |zone| first_alive < table.zones[zone].end as usize).await;
+        filter.narrow(&table, &mut zones, turn).await;
+        table.zones.is_empty() || !zones.is_empty()
     }
 
     /// The rows that are alive.

@@ -105,7 +105,7 @@ mod tests {
             let execution = Some(WorkflowExecution { workflow_id: "w".to_owned(), run_id: run_id.clone() });
             Cow::Owned(Document { info: WorkflowExecutionInfo { execution, ..Default::default() } })
         });
-        let stored = Shelf::new(Arc::new(MemoryKv::new()), 0).put(id, "n", &Segment::of("n", documents)).unwrap();
+        let stored = Shelf::new(Arc::new(MemoryKv::new()), 0, 0).put(id, "n", &Segment::of("n", documents)).unwrap();
         (Part::new(stored, None), run_ids.iter().map(|run_id| RunName::of("w", run_id)).collect())
     }
 

@@ -51,7 +51,7 @@ pub(super) struct Segment {
 pub(super) type Times = (Option<i128>, i128);
 
 /// Where the rows of a segment stand in lists. Under load each segment begins with open runs, which soon go out of date.
-#[derive(Debug)]
+#[derive(PartialEq, Debug)]
 pub(super) struct Extent {
     pub(super) first: Times,
     pub(super) open_rows: usize,
@@ -133,9 +133,14 @@ impl Segment {
         (self.number(CLOSE, row).map(i128::from), self.number(START, row).unwrap_or_default().into())
     }
 
+    /// They come first.
+    pub(super) fn open_rows(&self) -> usize {
+        first_row(0..self.rows, |row| self.number(CLOSE, row).is_some())
+    }
+
     /// It must have rows.
     pub(super) fn extent(&self) -> Extent {
-        let (open_rows, last) = (first_row(0..self.rows, |row| self.number(CLOSE, row).is_some()), self.rows - 1);
+        let (open_rows, last) = (self.open_rows(), self.rows - 1);
         Extent {
             first: self.times(0),
             open_rows,

@@ -23,6 +23,7 @@ use super::numbers::Numbers;
 use super::runs::{RunName, Runs};
 use super::segment::{Extent, Segment};
 use super::texts::Texts;
+use super::zones::{self, Zones};
 
 const PREFIX: u8 = 0xF2;
 const COMPLETE: u8 = 0;
@@ -62,6 +63,8 @@ impl From<ShelfError> for api::Error {
 /// See the module.
 pub(super) struct Shelf {
     kv: Arc<dyn Kv>,
+    /// A smaller segment gets no zones, which would take more memory than all else that is kept of it.
+    zoned_rows_min: usize,
     cache: Mutex<Cache>,
     /// Those of the last segments. Most have the same, and in a small one they would be most of its memory.
     layouts: Mutex<VecDeque<Layout>>,
@@ -78,7 +81,7 @@ pub(super) struct Stored {
     record: IndexSegment,
     columns: Layout,
     pub(super) runs: Runs,
-    /// Known once a list has read its times.
+    /// Known from its zones, or once a list has read its times.
     pub(super) extent: OnceLock<Extent>,
 }
 
@@ -89,6 +92,10 @@ impl Stored {
 
     pub(super) fn size_bytes(&self) -> u64 {
         self.record.size_bytes
+    }
+
+    pub(super) fn zones(&self) -> Zones<'_> {
+        Zones { zones: &self.record.zones, columns: &self.columns }
     }
 
     pub(super) fn namespace_id(&self) -> &str {
@@ -114,8 +121,8 @@ fn number_of(key: &[u8]) -> u64 {
 
 impl Shelf {
     /// Columns in memory take up to `cache_bytes_max`.
-    pub(super) fn new(kv: Arc<dyn Kv>, cache_bytes_max: usize) -> Self {
-        Self { kv, cache: Mutex::new(Cache::new(cache_bytes_max)), layouts: Mutex::default() }
+    pub(super) fn new(kv: Arc<dyn Kv>, cache_bytes_max: usize, zoned_rows_min: usize) -> Self {
+        Self { kv, zoned_rows_min, cache: Mutex::new(Cache::new(cache_bytes_max)), layouts: Mutex::default() }
     }
 
     fn stored(&self, id: u64, mut record: IndexSegment, runs: Runs) -> Stored {
@@ -125,7 +132,8 @@ impl Shelf {
         let columns = known.unwrap_or_else(|| columns.into());
         layouts.push_front(Arc::clone(&columns));
         layouts.truncate(LAYOUTS_MAX);
-        Stored { id, record, columns, runs, extent: OnceLock::new() }
+        let extent = zones::extent(&record.zones).map_or_else(OnceLock::new, OnceLock::from);
+        Stored { id, record, columns, runs, extent }
     }
 
     /// Writes a segment, which is not one of the index before its record is: see
@@ -152,8 +160,9 @@ impl Shelf {
             columns.push(IndexColumnName { name: name.to_owned(), numbers: is_numbers, pieces });
         }
         let rows = u32::try_from(segment.rows).expect("the rows of a segment");
-        let record =
-            IndexSegment { namespace_id: namespace_id.to_owned(), rows, columns, size_bytes, run_ids: runs.ids };
+        let zones = if segment.rows >= self.zoned_rows_min { zones::of(segment) } else { Vec::new() };
+        let namespace_id = namespace_id.to_owned();
+        let record = IndexSegment { namespace_id, rows, columns, size_bytes, run_ids: runs.ids, zones };
         Ok(self.stored(id, record, runs))
     }
 
@@ -245,7 +254,8 @@ impl Shelf {
         let mut segments = Vec::new();
         for (key_of_segment, record) in self.all(SEGMENT)? {
             let id = number_of(&key_of_segment);
-            let record = IndexSegment::decode(record).map_err(|_| ShelfError::Damaged("a segment"))?;
+            // From a slice: its zones are to keep no part of a block.
+            let record = IndexSegment::decode(&record[..]).map_err(|_| ShelfError::Damaged("a segment"))?;
             let index = record.columns.iter().position(|column| column.name == RUNS);
             let index = index.ok_or(ShelfError::Damaged("a segment"))?;
             let places = self.stored_column(id, index, record.columns[index].pieces)?;

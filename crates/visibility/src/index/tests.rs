@@ -3,6 +3,7 @@
 
 mod narrow;
 mod room;
+mod zones;
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -13,7 +14,7 @@ use base::{AttributeType, Entropy, SeededEntropy, cell_of};
 use cluster::VisibilityService;
 use proptest::prelude::*;
 use prost::Message;
-use storage::{Batch, Kv, MemoryKv, Scan};
+use storage::{Batch, Kv, MemoryKv, Pairs, Scan};
 use temporalio_protos::temporal::api::common::v1::{Memo, Payload, SearchAttributes, WorkflowExecution, WorkflowType};
 use temporalio_protos::temporal::api::workflow::v1::WorkflowExecutionInfo;
 use temporalio_protos::temporal::api::workflowservice::v1::{
@@ -29,11 +30,13 @@ use crate::service::Service;
 struct Stored {
     kv: Arc<MemoryKv>,
     decoded: AtomicUsize,
+    /// Each workflow seems to have too many runs to be read by its name.
+    is_walked: bool,
 }
 
 impl Stored {
     fn in_store(kv: &Arc<MemoryKv>) -> Arc<Self> {
-        Arc::new(Self { kv: Arc::clone(kv), decoded: AtomicUsize::new(0) })
+        Arc::new(Self { kv: Arc::clone(kv), decoded: AtomicUsize::new(0), is_walked: false })
     }
 }
 
@@ -55,6 +58,21 @@ impl Rows for Stored {
 
     fn get(&self, run: &Run) -> Result<Option<WorkflowExecutionInfo>, api::Error> {
         Ok(self.kv.get(&self.key(run)).expect("memory gives it").and_then(|value| self.info(run, &value)))
+    }
+
+    fn of_workflow(
+        &self,
+        namespace_id: &str,
+        workflow_id: &str,
+        rows_max: usize,
+        bytes_max: usize,
+    ) -> Result<Pairs, api::Error> {
+        if self.is_walked {
+            return Ok(vec![Default::default(); rows_max]);
+        }
+        let (namespace_id, workflow_id) = (namespace_id.to_owned(), workflow_id.to_owned());
+        let scan = Scan::prefix(self.key(&Run { namespace_id, workflow_id, run_id: String::new() }), rows_max);
+        Ok(self.kv.scan(&scan.up_to_bytes(bytes_max).reversed()).expect("memory gives it"))
     }
 
     fn is_row(&self, key: &[u8]) -> bool {
@@ -204,6 +222,14 @@ impl Dice {
 
     fn request(&self, ask: Ask) -> VisibilityRequest {
         let mut query = if self.below(4) == 0 { String::new() } else { self.condition(2) };
+        if self.below(6) == 0 {
+            let named = self.pick(&[
+                "WorkflowId = 'w'",
+                "WorkflowId IN ('w-1', 'w-2', 'x')",
+                "(WorkflowId = 'w' OR WorkflowId = 'w-4')",
+            ]);
+            query = if query.is_empty() { named.to_owned() } else { format!("{named} AND {query}") };
+        }
         match (&ask, self.below(3)) {
             (Ask::Count(_), 0) => {
                 query += self.pick(&[" GROUP BY ExecutionStatus", " GROUP BY TemporalNamespaceDivision"])
@@ -316,7 +342,9 @@ async fn check(seed: u64) {
     let head_rows = 1 + usize::try_from(dice.below(12)).expect("small");
     let open =
         || Index::with_heads(Arc::clone(&memory) as _, Arc::clone(&rows), head_rows, 1 << 20).expect("memory gives it");
-    let walk = Service::new(Arc::clone(&rows), open(), None);
+    let walked = Arc::new(Stored { kv: Arc::clone(&memory), decoded: AtomicUsize::new(0), is_walked: true });
+    let unbuilt = Index::new(Arc::clone(&memory) as _, Arc::clone(&walked) as _, 0).expect("memory gives it");
+    let walk = Service::new(walked, unbuilt, None);
     let mut index = open();
     let mut retired = Vec::new();
     for _ in 0..40 {

@@ -111,6 +111,14 @@ pub(super) fn value_of(entry: &[u8], kind: AttributeType) -> Option<Value> {
     }
 }
 
+/// Whether all entries of this one's sort are values of the type, and in their order.
+pub(super) fn is_in_order(entry: &[u8], kind: AttributeType) -> bool {
+    matches!(
+        (entry.first(), kind),
+        (Some(&(TEXT | UUID)), AttributeType::Keyword) | (Some(&INTEGER), AttributeType::Int | AttributeType::Double)
+    )
+}
+
 /// A column in the making, from one row after the other.
 #[derive(Default)]
 pub(super) struct TextsBuilder {

@@ -111,7 +111,7 @@ impl View {
             return Ok(());
         };
         // Columns that are not read need no room in memory: with many executions there is not enough for all.
-        if is_beside(part, query, page) {
+        if is_beside(part, query, page) || !part.may_match(&query.filter, turn).await {
             return Ok(());
         }
         let (mut segment, matching) = self.matching(part, query, cells, turn).await?;
@@ -157,6 +157,9 @@ impl View {
             }
             return Ok(());
         };
+        if !part.may_match(&query.filter, turn).await {
+            return Ok(());
+        }
         let (segment, matching) = self.matching(part, query, cells, turn).await?;
         match &query.group_by {
             None => counts.add(None, i64::try_from(matching.len()).expect("the rows of a segment")),

@@ -13,7 +13,7 @@ use crate::turn::{LONG_LOOK, with_pauses};
 /// More than a block.
 const ROWS: usize = 4200;
 
-fn filter(text: &str) -> Filter {
+pub(super) fn filter(text: &str) -> Filter {
     let custom = custom().into_iter().filter_map(|(name, kind)| Some((name, AttributeType::from_number(kind)?)));
     // With a word of divisions nothing is hidden.
     let text = format!("({text}) AND (TemporalNamespaceDivision IS NULL OR TemporalNamespaceDivision IS NOT NULL)");
@@ -21,7 +21,7 @@ fn filter(text: &str) -> Filter {
 }
 
 /// In the order of the segment's rows. Every second has values of its own.
-fn documents(dice: &Dice) -> (Vec<Document>, Segment) {
+pub(super) fn documents(dice: &Dice) -> (Vec<Document>, Segment) {
     let document = |number: usize| {
         let mut run = dice.run();
         run.workflow_id = format!("w-{number}");
@@ -49,7 +49,7 @@ fn list(name: &str, values: impl Iterator<Item = u64>) -> String {
     format!("{name} IN ({})", values.collect::<Vec<_>>().join(", "))
 }
 
-fn condition(dice: &Dice) -> String {
+pub(super) fn condition(dice: &Dice) -> String {
     let name = dice.pick(&["WorkflowId", "RootWorkflowId", "Size", "HistoryLength", "Tags"]);
     let list = list(name, (0..dice.pick(&[1, 5, 20, 300])).map(|_| dice.below(ROWS as u64)));
     match dice.below(4) {
@@ -59,7 +59,7 @@ fn condition(dice: &Dice) -> String {
     }
 }
 
-fn matching(documents: &[Document], text: &str) -> Marks {
+pub(super) fn matching(documents: &[Document], text: &str) -> Marks {
     with_pauses(async |turn| filter(text).matching(&Vec::from_iter(documents), turn).await).0
 }
 

@@ -1,0 +1,139 @@
+//! What a query does not have to read.
+
+use std::borrow::Cow;
+
+use super::narrow::{condition, documents, filter, matching};
+use super::*;
+use crate::document::Document;
+use crate::index::part::Part;
+use crate::index::segment::Segment;
+use crate::turn::with_pauses;
+
+fn part(documents: &[Document]) -> (Part, Segment) {
+    let segment = Segment::of("one", documents.iter().map(Cow::Borrowed));
+    let stored = Shelf::new(Arc::new(MemoryKv::new()), 0, 0).put(1, "one", &segment).expect("memory takes it");
+    (Part::new(stored, None), segment)
+}
+
+fn may_match(part: &Part, text: &str) -> bool {
+    with_pauses(async |turn| part.may_match(&filter(text), turn).await).0
+}
+
+/// About the values of the documents from this one on.
+fn near(dice: &Dice, first: usize) -> String {
+    let [one, other] = [(); 2].map(|()| (first as u64 + dice.below(80)).saturating_sub(10));
+    let (name, value): (_, fn(u64) -> String) = match dice.below(5) {
+        0 => ("Size", |number| number.to_string()),
+        1 => ("HistoryLength", |number| (number % 900).to_string()),
+        2 => ("StartTime", |number| format!("{}000000000", 1_700_000_000 - number)),
+        _ => (dice.pick(&["WorkflowId", "RootWorkflowId"]), |number| format!("'w-{number}'")),
+    };
+    let condition = match dice.below(4) {
+        0 => format!("{name} BETWEEN {} AND {}", value(one), value(other)),
+        1 if name.ends_with("Id") => format!("{name} STARTS_WITH {}", value(one / dice.pick(&[1, 10, 100]))),
+        _ => format!("{name} {} {}", dice.pick(&["=", "=", "<", "<=", ">", ">="]), value(one)),
+    };
+    if dice.below(4) == 0 { format!("NOT ({condition})") } else { condition }
+}
+
+#[test]
+fn a_segment_is_left_out_only_if_none_of_its_documents_matches() {
+    let dice = Dice(SeededEntropy::new(1));
+    let (mut all, _) = documents(&dice);
+    all.iter_mut().filter(|_| dice.below(3) == 0).for_each(|document| document.info.close_time = None);
+    let (mut without, mut left_out) = (0, 0);
+    for _ in 0..300 {
+        let first = usize::try_from(dice.below(4000)).expect("small");
+        let documents = &all[first..first + dice.pick(&[1, 3, 20, 60, 200])];
+        let (part, segment) = part(documents);
+        assert_eq!(part.stored.extent.get(), Some(&segment.extent()));
+        for text in (0..30).map(|at| if at % 3 == 0 { condition(&dice) } else { near(&dice, first) }) {
+            let (is_empty, may_match) = (matching(documents, &text).is_empty(), may_match(&part, &text));
+            assert!(may_match || is_empty, "{text}, of {} from {first}", documents.len());
+            (without, left_out) = (without + u32::from(is_empty), left_out + u32::from(!may_match));
+        }
+    }
+    assert!(left_out > without / 4 * 3 && left_out < without, "{left_out} of {without}");
+}
+
+#[test]
+fn open_runs_count_for_as_long_as_one_of_them_is_alive() {
+    let (mut documents, _) = documents(&Dice(SeededEntropy::new(2)));
+    for (number, document) in documents.iter_mut().enumerate() {
+        document.info.close_time.take_if(|_| number < 2);
+        document.info.status = if number < 2 { 1 } else { [2, 6][number % 2] };
+    }
+    let (mut part, _) = part(&documents);
+    let may = |part: &Part, status| may_match(part, &format!("ExecutionStatus = '{status}'"));
+    assert_eq!(["Completed", "Failed", "ContinuedAsNew"].map(|status| may(&part, status)), [true, false, true]);
+    for row in 0..2 {
+        assert!(may(&part, "Running"));
+        part.outdate(row);
+    }
+    assert!(!may(&part, "Running"));
+}
+
+#[test]
+fn values_that_are_too_long_to_be_kept_may_be_any() {
+    let (mut documents, _) = documents(&Dice(SeededEntropy::new(3)));
+    documents[0].info.task_queue = "z".repeat(1000);
+    let (part, _) = part(&documents[..10]);
+    assert!(may_match(&part, "TaskQueue = 'a'") && !may_match(&part, "WorkflowType = 'a'"));
+    assert!(part.stored.zones().zones[0].encoded_len() < 1000);
+}
+
+async fn found(service: &Service, query: &str) -> Result<(usize, i64), api::Error> {
+    let call = async |ask| {
+        let (namespace_id, query) = ("one".to_owned(), query.to_owned());
+        let request = VisibilityRequest { namespace_id, query, ask: Some(ask), ..Default::default() };
+        service.call(request, Instant::now() + Duration::from_secs(600)).await.map(|response| response.body)
+    };
+    let page = call(Ask::List(ListExecutions { page_size: 1000, ..Default::default() })).await?;
+    let count = call(Ask::Count(CountExecutions {})).await?;
+    let listed = ListWorkflowExecutionsResponse::decode(page).expect("a page").executions.len();
+    Ok((listed, CountWorkflowExecutionsResponse::decode(count).expect("a count").count))
+}
+
+#[tokio::test]
+async fn the_first_queries_after_a_start_read_no_segment_that_has_nothing_for_them() {
+    let rows = Aged::new().rows;
+    let aged = Aged { index: Aged::open(&rows), rows };
+    aged.write(|_| {});
+    let columns_of = |segment: u64| [&[0xF2, 4], &segment.to_be_bytes()[..]].concat();
+    aged.write(|batch| batch.delete_range(columns_of(0), columns_of(5)));
+    let service = Service::new(Arc::clone(&aged.rows) as _, aged.index.clone(), None);
+    aged.page(Bytes::new()).await;
+    for (query, runs) in [
+        ("StartTime >= 1020000000000", 11),
+        ("CloseTime IS NULL", 0),
+        ("WorkflowId STARTS_WITH '3' AND CloseTime > 1020000000000", 1),
+        ("WorkflowType = 'other' OR RunId = 'other'", 0),
+        // Of segments that cannot be read.
+        ("WorkflowId IN ('1', '2', 'other')", 2),
+    ] {
+        assert_eq!(found(&service, query).await.expect(query), (runs, runs as i64), "{query}");
+    }
+    assert!(found(&service, "StartTime < 1001000000000").await.is_err(), "that needs the first");
+}
+
+#[tokio::test]
+async fn a_workflow_with_many_runs_or_large_ones_is_found_whole() {
+    let small = Small::with_heads(100);
+    let service = Service::new(Arc::clone(&small.rows) as _, small.index.clone(), None);
+    for runs in 1..260 {
+        small.put(runs, true);
+        if runs > 254 {
+            assert_eq!(found(&service, "WorkflowId = 'w'").await.expect("a page"), (runs, runs as i64));
+        }
+    }
+    let mut batch = Batch::default();
+    for run_id in ["a", "b", "c"].map(str::to_owned) {
+        let execution = Some(WorkflowExecution { workflow_id: "large".to_owned(), run_id: run_id.clone() });
+        let fields = [("note".to_owned(), Payload { data: vec![0; 600_000], ..Payload::default() })].into();
+        let info = WorkflowExecutionInfo { execution, memo: Some(Memo { fields }), ..Default::default() };
+        let run = Run { namespace_id: "one".to_owned(), workflow_id: "large".to_owned(), run_id };
+        batch.put(small.rows.key(&run), info.encode_to_vec());
+    }
+    IndexedKv::new(Arc::clone(&small.rows.kv) as _, small.index.clone()).write(batch).expect("memory takes it");
+    assert_eq!(found(&service, "WorkflowId = 'large'").await.expect("a page").1, 3);
+}

@@ -1,0 +1,149 @@
+//! What is known of a segment without a read. A query that asks for little would otherwise read its columns in all
+//! segments, and cost more with every execution that is kept. See `docs/rfd/0047-zones.md`.
+//!
+//! The open and the closed runs of a segment are a *zone* each: under load nearly every segment has some open ones, and soon
+//! none of those is alive. Of each column a zone has all values if they are few, and else the least and the greatest.
+
+use std::cmp::Ordering;
+use std::ops::Range;
+
+use api::internal::{IndexColumnName, IndexTimes, IndexValues, IndexZone};
+use base::AttributeType;
+use bytes::Bytes;
+
+use super::numbers::{self, Numbers};
+use super::segment::{CLOSE, Extent, START, Segment, is_number, own_of};
+use super::texts::{self, Texts};
+use crate::condition::{Condition, Test};
+use crate::filter::Table;
+use crate::marks::Marks;
+use crate::turn::{LONG_LOOK, Turn};
+use crate::value::Value;
+
+/// So many values of a column are listed, if they have no more bytes than that together.
+const LISTED_MAX: usize = 16;
+const BYTES_MAX: usize = 512;
+
+/// Those of one segment, as a table with a row for each. It keeps those in which a run *may* meet a condition.
+pub(super) struct Zones<'a> {
+    pub(super) zones: &'a [IndexZone],
+    pub(super) columns: &'a [IndexColumnName],
+}
+
+/// In the order of the rows. Their columns are in that of the segment: numbers, then texts.
+pub(super) fn of(segment: &Segment) -> Vec<IndexZone> {
+    let times = |row| IndexTimes { close: segment.number(CLOSE, row), start: segment.number(START, row).unwrap_or(0) };
+    let zone = |rows: Range<usize>| {
+        let numbers = segment.numbers.values().map(|column| of_numbers(column, rows.clone()));
+        let texts = segment.texts.values().map(|column| of_texts(column, rows.clone()));
+        IndexZone {
+            end: u32::try_from(rows.end).expect("the rows of a segment"),
+            first: Some(times(rows.start)),
+            last: Some(times(rows.end - 1)),
+            columns: numbers.chain(texts).collect(),
+        }
+    };
+    let open_rows = segment.open_rows();
+    [0..open_rows, open_rows..segment.rows].into_iter().filter(|rows| !rows.is_empty()).map(zone).collect()
+}
+
+/// None: there are no zones.
+pub(super) fn extent(zones: &[IndexZone]) -> Option<Extent> {
+    let times = |times: Option<IndexTimes>| times.map(|times| (times.close.map(i128::from), times.start.into()));
+    let (first, last) = (zones.first()?, zones.last()?);
+    let is_open = |zone: &IndexZone| zone.first.is_some_and(|times| times.close.is_none());
+    Some(Extent {
+        first: times(first.first)?,
+        open_rows: if is_open(first) { first.end as usize } else { 0 },
+        first_closed: times(if is_open(last) { last.last } else { last.first })?,
+        last: times(last.last)?,
+    })
+}
+
+fn of_numbers(column: &Numbers, rows: Range<usize>) -> IndexValues {
+    let (mut listed, mut least, mut greatest, mut has_none) = (Vec::new(), i64::MAX, i64::MIN, false);
+    for number in rows.map(|row| column.get(row)) {
+        let Some(number) = number else {
+            has_none = true;
+            continue;
+        };
+        (least, greatest) = (least.min(number), greatest.max(number));
+        if listed.len() <= LISTED_MAX && !listed.contains(&number) {
+            listed.push(number);
+        }
+    }
+    let are_ends = listed.len() > LISTED_MAX;
+    let numbers = if are_ends { vec![least, greatest] } else { listed };
+    IndexValues { is_known: true, has_none, are_ends, numbers, entries: Vec::new() }
+}
+
+fn of_texts(column: &Texts, rows: Range<usize>) -> IndexValues {
+    let mut is_used = vec![false; column.entries() + 1];
+    rows.for_each(|row| is_used[column.code(row)] = true);
+    let mut entries: Vec<&[u8]> =
+        (1..is_used.len()).filter(|code| is_used[*code]).map(|code| column.entry(code)).collect();
+    let fit = |entries: &[&[u8]]| entries.len() <= LISTED_MAX && entries.concat().len() <= BYTES_MAX;
+    let are_ends = !fit(&entries);
+    if are_ends {
+        let sorts = entries.chunk_by(|left, right| left.first() == right.first());
+        entries = sorts.flat_map(|sort| [sort[0], sort[sort.len() - 1]]).collect();
+    }
+    if !fit(&entries) {
+        return IndexValues::default();
+    }
+    let entries = entries.into_iter().map(Bytes::copy_from_slice).collect();
+    IndexValues { is_known: true, has_none: is_used[0], are_ends, numbers: Vec::new(), entries }
+}
+
+impl Table for Zones<'_> {
+    async fn narrow(&self, condition: &Condition, zones: &mut Marks, turn: &mut Turn) {
+        let field = &condition.field;
+        let may_meet = |zone: &IndexZone, name: &str| {
+            let is_it = |column: &IndexColumnName| column.name == name && column.numbers == is_number(field);
+            match self.columns.iter().position(is_it) {
+                Some(at) => zone.columns.get(at).is_none_or(|values| may_meet(values, condition)),
+                None => condition.is_met(None),
+            }
+        };
+        // What is its own root matches where its own id does.
+        let names = [Some(field.name()), own_of(field)];
+        let is_kept = |zone: usize| names.into_iter().flatten().any(|name| may_meet(&self.zones[zone], name));
+        zones.keep(turn, LONG_LOOK, is_kept).await;
+    }
+}
+
+fn may_meet(values: &IndexValues, condition: &Condition) -> bool {
+    let kind = condition.field.kind();
+    if !values.is_known || values.has_none && condition.is_met(None) {
+        return true;
+    }
+    if values.are_ends && !values.entries.iter().all(|entry| texts::is_in_order(entry, kind)) {
+        return true;
+    }
+    let found = known(values, kind);
+    if found.iter().any(|value| condition.is_met(value.as_ref())) {
+        return true;
+    }
+    values.are_ends
+        && found.chunks(2).any(|ends| match ends {
+            [Some(least), Some(greatest)] => changes_between(&condition.test, least, greatest),
+            _ => true,
+        })
+}
+
+fn known(values: &IndexValues, kind: AttributeType) -> Vec<Option<Value>> {
+    let numbers = values.numbers.iter().map(|number| Some(numbers::value_of(*number, kind)));
+    numbers.chain(values.entries.iter().map(|entry| texts::value_of(entry, kind))).collect()
+}
+
+/// Whether a value between these two may come out otherwise than both do.
+fn changes_between(test: &Test, least: &Value, greatest: &Value) -> bool {
+    let is_between = |constant: &Value| {
+        constant.compared(least) != Some(Ordering::Less) && constant.compared(greatest) != Some(Ordering::Greater)
+    };
+    match test {
+        Test::StartsWith(prefix) => is_between(&Value::Text(prefix.clone())),
+        Test::Has(_) => true,
+        Test::IsNull | Test::In(_) | Test::Between(..) => test.constants().into_iter().any(is_between),
+    }
+}
