@@ -179,7 +179,7 @@ impl Service {
                 for piece in 0..view.pieces() {
                     let counted = view.count(piece, &asked.query, &asked.cells, &mut counts, turn).await;
                     counted.map_err(|error| self.unreadable(error))?;
-                    turn.pause().await;
+                    turn.step().await;
                 }
             }
             None => self.each_matching(asked, turn, |document| counts.add_one(&document)).await?,
@@ -192,7 +192,7 @@ impl Service {
         for piece in 0..view.pieces() {
             let listed = view.list(piece, &asked.query, &asked.cells, &mut page, turn).await;
             listed.map_err(|error| self.unreadable(error))?;
-            turn.pause().await;
+            turn.step().await;
         }
         let listed = page.first().into_iter().map(|(place, found)| {
             let Found { workflow_id, run_id } = found;

@@ -179,6 +179,8 @@ impl View {
         let (segment, mut rows) = (self.read(part, query, cells)?, part.marks());
         segment.narrow_to_cells(cells, &mut rows);
         query.filter.narrow(&segment, &mut rows, turn).await;
+        // Not for the thousands that are passed over: a pause costs more than a look at their zones.
+        turn.pause().await;
         Ok((segment, rows))
     }
 
@@ -203,7 +205,9 @@ impl View {
         let rows = self.head[piece * PIECE_ROWS..].iter().take(PIECE_ROWS);
         let asked = rows.filter(|(cell, _)| cells.iter().any(|range| range.contains(*cell)));
         let documents: Vec<&Document> = asked.filter_map(|(_, row)| row.document(&*self.rows)).collect();
-        query.filter.matching(&documents, turn).await.from(0).map(|row| documents[row]).collect()
+        let matching = query.filter.matching(&documents, turn).await;
+        turn.pause().await;
+        matching.from(0).map(|row| documents[row]).collect()
     }
 }
 

@@ -1,5 +1,5 @@
 //! What is known of a segment without a read. A query that asks for little would otherwise read its columns in all
-//! segments, and cost more with every execution that is kept. See `docs/rfd/0047-zones.md`.
+//! segments, and cost more with every execution that is kept. See `docs/rfd/0047-zone-maps.md`.
 //!
 //! The open and the closed runs of a segment are a *zone* each: under load nearly every segment has some open ones, and soon
 //! none of those is alive. Of each column a zone has all values if they are few, and else the least and the greatest.
