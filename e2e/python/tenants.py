@@ -14,6 +14,7 @@ import shutil
 import subprocess
 import tempfile
 import time
+import urllib.request
 from collections.abc import Awaitable, Callable, Iterator
 from typing import NamedTuple
 
@@ -38,9 +39,13 @@ OF_THE_CLUSTER = "limit.memoSize.error=1000000"
 AT_ONCE = 32
 # For what calls leave to the background.
 AFTERMATH_SECONDS = 0.3
-IDLE_SECONDS = 3
+# The allocator takes ten to give back what the start has needed.
+IDLE_SECONDS = 12
 LOAD = ["-c", "400", "--verify-max", "100", *WINDOW]
 IDLE = "without a load"
+SCRAPES = 10
+# Each tenant has a worker, and has had a workflow before anything is measured.
+LOAD_OF_ALL = ["-c", "400", "--verify-max", "100", "-n", "tenant", "--connections", "40", "--warmup", "24s", "--duration", "10s", "--timeout", "120s"]
 
 
 class Side(NamedTuple):
@@ -73,12 +78,17 @@ def limit_queue(service: WorkflowService, name: str) -> Awaitable:
     return service.update_task_queue_config(request)
 
 
+def shut_down(service: WorkflowService, name: str, tenant: str) -> Awaitable:
+    return service.shutdown_worker(wf.ShutdownWorkerRequest(namespace=tenant, task_queue="queue-0", sticky_task_queue=name, worker_instance_key=name))
+
+
 # How many are made, one after the other. Each gets a name that is new, and that of the next tenant.
 Call = Callable[[WorkflowService, str, str], Awaitable]
 CALLS: dict[str, tuple[int, Call]] = {
     "a start, for one tenant after the other": (2000, lambda service, name, tenant: start(service, tenant, name, "queue-0")),
     "a namespace is registered": (100, lambda service, name, _: register(service, name)),
     "a queue gets a rate": (100, lambda service, name, _: limit_queue(service, name)),
+    "a worker shuts down": (300, shut_down),
     "a namespace is not found": (1000, lambda service, name, _: describe_unknown(service, name)),
     "a page of ten namespaces": (1000, lambda service, *_: service.list_namespaces(wf.ListNamespacesRequest(page_size=10))),
 }
@@ -109,10 +119,10 @@ async def fill(binary: str, store: pathlib.Path, tenants: int) -> Side:
 
 
 @contextlib.contextmanager
-def started(side: Side) -> Iterator[DevServer]:
+def started(side: Side, metrics: int) -> Iterator[DevServer]:
     server, store, _ = side
     with tempfile.TemporaryDirectory(prefix="perpetuo-tenants-") as folder:
-        options = ("--headless", "--shards", "64", "--log-level", "never", "--dynamic-config-file", str(store / "dynamic.yaml"))
+        options = ("--headless", "--shards", "64", "--log-level", "never", "--dynamic-config-file", str(store / "dynamic.yaml"), "--metrics-port", str(metrics))
         with DevServer(new_copy(server), data=shutil.copytree(store / "data", f"{folder}/data"), options=options) as node:
             yield node
 
@@ -127,6 +137,13 @@ async def cost(node: DevServer, tenants: int, count: int, call: Call) -> dict:
     return {"server_cpu_ms_each": (exact_cpu_seconds(node.pids) - before) * 1e3 / count}
 
 
+def scrape(node: DevServer, port: int) -> dict:
+    before = exact_cpu_seconds(node.pids)
+    for _ in range(SCRAPES):
+        urllib.request.urlopen(f"http://127.0.0.1:{port}/metrics").read()
+    return {"server_cpu_ms_each": (exact_cpu_seconds(node.pids) - before) * 1e3 / SCRAPES}
+
+
 def idle(node: DevServer) -> dict:
     settle(node.pids)
     before = exact_cpu_seconds(node.pids)
@@ -136,11 +153,16 @@ def idle(node: DevServer) -> dict:
 
 
 async def pair(binary: str, sides: list[Side]) -> dict[str, list[dict]]:
-    with started(sides[0]) as one, started(sides[1]) as other:
+    ports = [free_port(), free_port()]
+    with started(sides[0], ports[0]) as one, started(sides[1], ports[1]) as other:
         reports = {IDLE: [idle(one), idle(other)]}
         for row, (count, call) in CALLS.items():
             reports[row] = [await cost(node, side.tenants, count, call) for node, side in zip((one, other), sides)]
-        return reports | {"400 in flight, in short turns": list(in_short_turns(binary, (one, other), LOAD))}
+        reports["a scrape"] = [scrape(node, port) for node, port in zip((one, other), ports)]
+        reports["400 in flight, in short turns"] = list(in_short_turns(binary, (one, other), LOAD))
+        # So many polls that no task waits for one.
+        loads = [[*LOAD_OF_ALL, "--namespaces", str(side.tenants), "--pollers", str(-(-400 // side.tenants))] for side in sides]
+        return reports | {"the same for all tenants in turns": list(in_short_turns(binary, (one, other), *loads))}
 
 
 async def measure(binary: str, pairs: int, ours: Side, other: Side, name: str) -> None:
@@ -152,7 +174,7 @@ async def measure(binary: str, pairs: int, ours: Side, other: Side, name: str) -
     of_calls = {name: figure for name, figure in OF_SHORT_TURNS.items() if "CPU" in name}
     of_idle = {name: lambda report, name=name: report[name] for name in runs[0][IDLE][0]}
     for row in runs[0]:
-        tell([run[row] for run in runs], row, name, of_calls if row in CALLS else of_idle if row == IDLE else OF_SHORT_TURNS)
+        tell([run[row] for run in runs], row, name, of_idle if row == IDLE else OF_SHORT_TURNS if "turns" in row else of_calls)
 
 
 async def main() -> None:
