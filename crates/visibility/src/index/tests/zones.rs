@@ -82,6 +82,22 @@ fn values_that_are_too_long_to_be_kept_may_be_any() {
     assert!(part.stored.zones().zones[0].encoded_len() < 1000);
 }
 
+#[test]
+fn entries_that_are_not_in_the_order_of_their_values_may_be_any() {
+    let (mut documents, _) = documents(&Dice(SeededEntropy::new(4)));
+    for (number, document) in (1..=20).zip(&mut documents) {
+        let offset = if number == 10 { "-11:00" } else { "Z" };
+        let own = [("Price", format!("{number}.5")), ("Due", format!("\"2030-01-02T{number:02}:00:00{offset}\""))];
+        let indexed_fields =
+            own.map(|(name, json)| (name.to_owned(), Payload { data: json.into(), ..Payload::default() })).into();
+        document.info.search_attributes = Some(SearchAttributes { indexed_fields });
+    }
+    let (part, _) = part(&documents[..20]);
+    for text in ["Price > 15", "Due > '2030-01-02T20:30:00Z'"] {
+        assert!(!matching(&documents[..20], text).is_empty() && may_match(&part, text), "{text}");
+    }
+}
+
 async fn found(service: &Service, query: &str) -> Result<(usize, i64), api::Error> {
     let call = async |ask| {
         let (namespace_id, query) = ("one".to_owned(), query.to_owned());
