@@ -28,6 +28,24 @@ fn a_server_that_wants_a_certificate_is_loaded_with_one_and_says_so_without() {
     assert!(text(&stranger.stderr).contains("is missing, and it requires one"), "{}", text(&stranger.stderr));
 }
 
+#[test]
+fn each_of_several_namespaces_or_queues_has_a_worker() {
+    let port = free_port();
+    let line = format!("server start-dev --headless --port {port} -n t-0 -n t-1");
+    let mut server = Process::spawn(&line.split(' ').collect::<Vec<_>>());
+    server.wait_for("Stop with Ctrl-C.");
+    let bench = |options: &str| {
+        let line = format!("bench --address 127.0.0.1:{port} -c 2 --warmup 0s --count 6 {options}");
+        run(&line.split(' ').collect::<Vec<_>>())
+    };
+    for options in ["-n t --namespaces 2", "--queues 3"] {
+        let done = bench(options);
+        assert!(done.status.success(), "{options}: {}", text(&done.stderr));
+    }
+    let one_too_many = bench("-n t --namespaces 3");
+    assert!(text(&one_too_many.stderr).contains("t-2 is not found"), "{}", text(&one_too_many.stderr));
+}
+
 #[cfg(target_os = "linux")]
 #[test]
 fn the_load_takes_the_threads_that_it_is_told_to() {
