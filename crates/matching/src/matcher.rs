@@ -271,11 +271,6 @@ impl<P, K: Ord + Clone, T> Partition<P, K, T> {
 
     /// Gives back what maps keep when they are empty: a node of each, which is more than all else of a partition.
     pub(crate) fn shrink(&mut self) {
-        fn shrink<K, V>(map: &mut BTreeMap<K, V>) {
-            if map.is_empty() {
-                *map = BTreeMap::new();
-            }
-        }
         shrink(&mut self.pollers);
         shrink(&mut self.waiting);
         shrink(&mut self.resting);
@@ -403,6 +398,13 @@ impl<P, K: Ord + Clone, T> Partition<P, K, T> {
         if !self.pollers.is_empty() {
             self.last_poll = Some(now);
         }
+    }
+}
+
+/// An empty map keeps its last node.
+pub(crate) fn shrink<K, V>(map: &mut BTreeMap<K, V>) {
+    if map.is_empty() {
+        *map = BTreeMap::new();
     }
 }
 

@@ -8,6 +8,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::matcher::shrink;
+
 /// By how much an answer may overtake another one on the way to its worker, and in it. Of workers that were restarted all
 /// the time on a machine with four times the work that it can do, 20 ms lost one attempt in 1,300, and this none in 5,500.
 pub(crate) const OVERTAKES: Duration = Duration::from_millis(150);
@@ -52,10 +54,7 @@ impl Served {
 
     pub(crate) fn expire(&mut self, now: Duration) {
         self.0.retain(|_, last| last.wait(now).is_some());
-        if self.0.is_empty() {
-            // An empty map keeps its last node.
-            self.0 = BTreeMap::new();
-        }
+        shrink(&mut self.0);
     }
 }
 

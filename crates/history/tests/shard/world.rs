@@ -201,6 +201,10 @@ impl Life {
         self.change_namespace(delete).await;
     }
 
+    pub(crate) fn namespaces(&self) -> cluster::Namespaces {
+        self.node.namespaces()
+    }
+
     pub(crate) fn knows_namespace(&self) -> bool {
         self.node.namespaces().by_id(&self.client.namespace_id).is_some()
     }
