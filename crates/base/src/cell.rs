@@ -29,7 +29,7 @@ impl Cell {
 }
 
 /// A contiguous, half-open range of cells: `start <= cell < end`.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct CellRange {
     pub start: u16,
     pub end: u16,

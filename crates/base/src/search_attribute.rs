@@ -7,7 +7,7 @@ use serde_json::Value;
 
 /// What values an attribute takes. The numbers are those of the public enum
 /// `IndexedValueType`.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 #[repr(i32)]
 pub enum AttributeType {
     /// Words, matched one by one.

@@ -11,7 +11,7 @@ use crate::value::Value;
 use crate::words::Words;
 
 /// See the module.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Hash, Debug)]
 pub(crate) struct Condition {
     pub(crate) field: Field,
     pub(crate) test: Test,
@@ -20,7 +20,7 @@ pub(crate) struct Condition {
 }
 
 /// A list, and a text of words, passes when one of its parts does; one that is not there has no parts.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Hash, Debug)]
 pub(crate) enum Test {
     IsNull,
     In(Set),
@@ -30,7 +30,7 @@ pub(crate) enum Test {
 }
 
 /// Values for one attribute, among which one is found by halving.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Hash, Debug)]
 pub(crate) struct Set {
     /// Both ascend. Fractions are kept apart: two large integers may differ, and yet equal the same fraction.
     exact: Vec<Value>,

@@ -23,7 +23,7 @@ const STATUSES: [(&str, Status); 9] = [
 ];
 
 /// What a query can ask for.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Field {
     System(String, AttributeType),
     /// Predefined or custom.

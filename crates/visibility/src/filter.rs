@@ -15,7 +15,7 @@ const CLOSE_TIME: &str = "CloseTime";
 const WORKFLOW_ID: &str = "WorkflowId";
 
 /// See the module.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Hash, Debug)]
 pub(crate) enum Filter {
     All(Vec<Self>),
     Any(Vec<Self>),

@@ -15,6 +15,7 @@ mod numbers;
 mod packed;
 mod texts;
 
+mod bloom;
 mod cache;
 mod runs;
 mod segment;
@@ -29,6 +30,7 @@ mod parts;
 mod recent;
 mod select;
 mod spaces;
+mod tally;
 mod view;
 
 mod build;
@@ -46,6 +48,7 @@ use storage::{Kv, Op};
 pub use self::build::Progress;
 pub use self::feed::IndexedKv;
 pub(crate) use self::shelf::ShelfError;
+pub(crate) use self::tally::Question;
 pub(crate) use self::view::{Found, View};
 
 use self::build::Building;
@@ -55,6 +58,7 @@ use self::recent::RecentRow;
 use self::segment::{CELL, ROWS_MAX, RUN_ID, WORKFLOW_ID};
 use self::shelf::Shelf;
 use self::spaces::{Recent, Space, Spaces};
+use self::tally::Tallies;
 use crate::rows::{Rows, Run};
 
 /// See [`Inner::head_rows`].
@@ -71,7 +75,8 @@ pub struct Index {
 
 struct Inner {
     rows: Arc<dyn Rows>,
-    shelf: Arc<Shelf>,
+    shelf: Shelf,
+    tallies: Tallies,
     /// A head with as many rows becomes a segment.
     head_rows: usize,
     inbox: Mutex<Inbox>,
@@ -113,11 +118,11 @@ impl Index {
         cache_bytes_max: usize,
     ) -> Result<Self, Error> {
         assert!(head_rows <= ROWS_MAX / 2, "a head becomes one segment");
-        let shelf = Arc::new(Shelf::new(kv, cache_bytes_max, head_rows / 4));
+        let shelf = Shelf::new(kv, cache_bytes_max, head_rows / 4);
         let number = shelf.next_number()?;
         let inbox = Mutex::new(Inbox { changes: Vec::new(), number });
         let state = Mutex::new(State { building: Some(Building::new(number)), ..State::default() });
-        Ok(Self { inner: Arc::new(Inner { rows, shelf, head_rows, inbox, state }) })
+        Ok(Self { inner: Arc::new(Inner { rows, shelf, tallies: Tallies::new(), head_rows, inbox, state }) })
     }
 
     fn inbox(&self) -> MutexGuard<'_, Inbox> {
@@ -186,12 +191,12 @@ impl Index {
             return None;
         }
         state.demand.note_list();
-        let (shelf, rows) = (Arc::clone(&self.inner.shelf), Arc::clone(&self.inner.rows));
+        let index = Arc::clone(&self.inner);
         let Some(space) = state.spaces.get(namespace_id) else {
-            return Some(View { shelf, rows, head: Vec::new(), parts: Vec::new() });
+            return Some(View { index, head: Vec::new(), parts: Vec::new() });
         };
         let head = space.head.iter().filter_map(|(key, recent)| Some((cell_of(key)?, Arc::clone(&recent.row))));
-        Some(View { shelf, rows, head: head.collect(), parts: space.parts.as_slice().to_vec() })
+        Some(View { index, head: head.collect(), parts: space.parts.as_slice().to_vec() })
     }
 }
 

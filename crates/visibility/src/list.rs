@@ -37,6 +37,8 @@ pub(crate) struct Ranking<'a, T> {
     size: usize,
     after: Option<Place>,
     best: Vec<(Place, T)>,
+    /// Nothing was put there since it was sorted.
+    is_settled: bool,
     /// Where the last one stood when there were enough: nothing behind it belongs on the page.
     last: Option<Place>,
     /// There is a next page, however few this one has.
@@ -47,7 +49,7 @@ impl<'a, T> Ranking<'a, T> {
     pub(crate) fn new(query: &'a Query, size: usize, token: &[u8]) -> Result<Self, BadToken> {
         let after =
             if token.is_empty() { None } else { Some(Place::decode(token, query.order_by.len()).ok_or(BadToken)?) };
-        Ok(Self { query, size, after, best: Vec::new(), last: None, is_cut: false })
+        Ok(Self { query, size, after, best: Vec::new(), is_settled: true, last: None, is_cut: false })
     }
 
     /// Behind which the page begins.
@@ -62,11 +64,12 @@ impl<'a, T> Ranking<'a, T> {
 
     /// Whether the page is full of what stands before an execution with these values and times.
     pub(crate) fn is_full_before(&self, keys: &[Option<Value>], close: Option<i128>, start: i128) -> bool {
-        let last = self.last.as_ref();
-        last.is_some_and(|last| {
-            let ordering = self.by_keys(keys, &last.keys);
-            ordering.then_with(|| by_times((close, start), (last.close, last.start))).is_gt()
-        })
+        self.last.as_ref().is_some_and(|last| self.to_place(keys, close, start, last).is_gt())
+    }
+
+    /// Whether earlier pages had all that has these values and times.
+    pub(crate) fn begins_behind(&self, keys: &[Option<Value>], close: Option<i128>, start: i128) -> bool {
+        self.after.as_ref().is_some_and(|after| self.to_place(keys, close, start, after).is_lt())
     }
 
     /// Shows it what matches.
@@ -77,6 +80,7 @@ impl<'a, T> Ranking<'a, T> {
             return;
         }
         self.best.push((place, item()));
+        self.is_settled = false;
         if self.best.len() > 2 * self.room() {
             self.settle();
         }
@@ -125,6 +129,9 @@ impl<'a, T> Ranking<'a, T> {
 
     /// Drops what does not belong on the page any more.
     pub(crate) fn settle(&mut self) {
+        if std::mem::replace(&mut self.is_settled, true) {
+            return;
+        }
         let mut best = std::mem::take(&mut self.best);
         best.sort_by(|(left, _), (right, _)| self.order(left, right));
         best.truncate(self.room());
@@ -135,9 +142,12 @@ impl<'a, T> Ranking<'a, T> {
     }
 
     fn order(&self, left: &Place, right: &Place) -> Ordering {
-        let ordering = self.by_keys(&left.keys, &right.keys);
-        let ordering = ordering.then_with(|| by_times((left.close, left.start), (right.close, right.start)));
-        ordering.then_with(|| right.run_id.cmp(&left.run_id))
+        self.to_place(&left.keys, left.close, left.start, right).then_with(|| right.run_id.cmp(&left.run_id))
+    }
+
+    /// Equal: the run ids decide.
+    fn to_place(&self, keys: &[Option<Value>], close: Option<i128>, start: i128, place: &Place) -> Ordering {
+        self.by_keys(keys, &place.keys).then_with(|| by_times((close, start), (place.close, place.start)))
     }
 
     fn by_keys(&self, left: &[Option<Value>], right: &[Option<Value>]) -> Ordering {
@@ -148,7 +158,7 @@ impl<'a, T> Ranking<'a, T> {
 }
 
 /// Open ones first, then the last closed; the last started first.
-pub(crate) fn by_times(left: (Option<i128>, i128), right: (Option<i128>, i128)) -> Ordering {
+fn by_times(left: (Option<i128>, i128), right: (Option<i128>, i128)) -> Ordering {
     let closed = |(close, _): (Option<i128>, i128)| close.unwrap_or(i128::MAX);
     closed(right).cmp(&closed(left)).then_with(|| right.1.cmp(&left.1))
 }

@@ -29,7 +29,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::archived;
 use crate::document::Document;
-use crate::index::{Found, Index, ShelfError, View};
+use crate::index::{Found, Index, Question, ShelfError, View};
 use crate::list::{BadToken, Counts, Place, Ranking};
 use crate::query::Query;
 use crate::room::Room;
@@ -163,7 +163,7 @@ impl Service {
         let share = async {
             let named = self.index.view_of_named(&asked.namespace_id, &asked.query.filter, &asked.cells, turn).await?;
             let view = named.or_else(|| self.index.view(&asked.namespace_id));
-            match (&asked.ask, &view) {
+            match (&asked.ask, view) {
                 (Ask::List(list), Some(view)) => self.listed(asked, list, view, turn).await,
                 (Ask::List(list), None) => self.listed_slowly(asked, list, turn).await,
                 (_, view) => self.counted(asked, view.as_ref(), turn).await,
@@ -176,8 +176,9 @@ impl Service {
         let mut counts = Counts::new(&asked.query);
         match view {
             Some(view) => {
+                let question = Question::new(&asked.query, &asked.cells);
                 for piece in 0..view.pieces() {
-                    let counted = view.count(piece, &asked.query, &asked.cells, &mut counts, turn).await;
+                    let counted = view.count(piece, &question, &mut counts, turn).await;
                     counted.map_err(|error| self.unreadable(error))?;
                     turn.step().await;
                 }
@@ -187,10 +188,18 @@ impl Service {
         Ok(Share::counted(counts))
     }
 
-    async fn listed(&self, asked: &Asked, list: &ListExecutions, view: &View, turn: &mut Turn) -> Result<Share, Error> {
+    async fn listed(
+        &self,
+        asked: &Asked,
+        list: &ListExecutions,
+        mut view: View,
+        turn: &mut Turn,
+    ) -> Result<Share, Error> {
         let mut page: Ranking<'_, Found> = asked.page(list)?;
+        let question = Question::new(&asked.query, &asked.cells);
+        view.arrange(&asked.query);
         for piece in 0..view.pieces() {
-            let listed = view.list(piece, &asked.query, &asked.cells, &mut page, turn).await;
+            let listed = view.list(piece, &question, &mut page, turn).await;
             listed.map_err(|error| self.unreadable(error))?;
             turn.step().await;
         }

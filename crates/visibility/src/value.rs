@@ -1,6 +1,7 @@
 //! What an attribute can be, and how two of them compare.
 
 use std::cmp::Ordering;
+use std::hash::{Hash, Hasher};
 
 use jiff::Timestamp;
 
@@ -14,6 +15,21 @@ pub(crate) enum Value {
     Text(String),
     /// A keyword list, or several values of another type.
     List(Vec<Self>),
+}
+
+impl Hash for Value {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        std::mem::discriminant(self).hash(state);
+        match self {
+            Self::Bool(value) => value.hash(state),
+            Self::Int(value) => value.hash(state),
+            // Both zeros are equal.
+            Self::Double(value) => (value + 0.0).to_bits().hash(state),
+            Self::Time(value) => value.hash(state),
+            Self::Text(value) => value.hash(state),
+            Self::List(values) => values.hash(state),
+        }
+    }
 }
 
 impl Value {

@@ -6,12 +6,12 @@
 use std::borrow::Cow;
 
 /// What is looked for in texts.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Words {
     parts: Vec<Part>,
 }
 
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Part {
     /// In lower case, one behind the other.
     words: Vec<String>,

@@ -1,76 +1,59 @@
-//! The columns that were used last, within a budget.
+//! What queries have read, within a budget. One that goes through all segments does not push out what others use often.
 
-use std::collections::BTreeMap;
+use bytes::Bytes;
+use quick_cache::{OptionsBuilder, Weighter};
 
 use super::numbers::Numbers;
 use super::texts::Texts;
 
-/// What a column takes here beside its values. Those of a segment with a few rows are little else.
+/// What an item takes here beside its values. The columns of a segment with a few rows are little else.
 const ENTRY_BYTES: usize = 512;
 
-/// Segment, and which of its columns.
-type Place = (u64, usize);
+/// See the module.
+pub(super) type Cache<K, V> = quick_cache::sync::Cache<K, V, BySize>;
+
+/// Segment, which of its columns, and which piece of that if they are used one by one.
+pub(super) type Place = (u64, usize, u32);
 
 #[derive(Clone)]
 pub(super) enum Column {
     Numbers(Numbers),
     Texts(Texts),
+    /// One piece of it.
+    Bloom(Bytes),
 }
 
-/// See the module.
-#[derive(Default)]
-pub(super) struct Cache {
-    /// Each with its last use. Their order is never seen.
-    columns: foldhash::HashMap<Place, (Column, u64)>,
-    by_use: BTreeMap<u64, Place>,
-    uses: u64,
-    bytes: usize,
-    bytes_max: usize,
+/// Says what it takes in a cache.
+pub(super) trait Size {
+    fn size_bytes(&self) -> usize;
 }
 
-impl Column {
-    fn size(&self) -> usize {
+#[derive(Clone)]
+pub(super) struct BySize;
+
+impl<K, V: Size> Weighter<K, V> for BySize {
+    fn weight(&self, _: &K, value: &V) -> u64 {
+        value.size_bytes() as u64
+    }
+}
+
+impl Size for Column {
+    fn size_bytes(&self) -> usize {
         let values = match self {
             Self::Numbers(numbers) => numbers.packed.size(),
             Self::Texts(texts) => texts.size(),
+            Self::Bloom(piece) => piece.len(),
         };
         values + ENTRY_BYTES
     }
 }
 
-impl Cache {
-    pub(super) fn new(bytes_max: usize) -> Self {
-        Self { bytes_max, ..Self::default() }
-    }
-
-    pub(super) fn get(&mut self, place: Place) -> Option<Column> {
-        let (column, used) = self.columns.get_mut(&place)?;
-        self.uses += 1;
-        self.by_use.remove(used);
-        *used = self.uses;
-        self.by_use.insert(self.uses, place);
-        Some(column.clone())
-    }
-
-    pub(super) fn put(&mut self, place: Place, column: Column) {
-        self.forget(place);
-        self.uses += 1;
-        self.bytes += column.size();
-        self.columns.insert(place, (column, self.uses));
-        self.by_use.insert(self.uses, place);
-        while self.bytes > self.bytes_max
-            && let Some((_, oldest)) = self.by_use.pop_first()
-        {
-            self.forget(oldest);
-        }
-    }
-
-    pub(super) fn forget(&mut self, place: Place) {
-        if let Some((column, used)) = self.columns.remove(&place) {
-            self.by_use.remove(&used);
-            self.bytes -= column.size();
-        }
-    }
+/// Not split by cores, as is usual: on a large machine a column would not fit its part.
+pub(super) fn cache<K: Eq + std::hash::Hash, V: Size + Clone>(bytes_max: usize, bytes_usual: usize) -> Cache<K, V> {
+    let mut options = OptionsBuilder::new();
+    options.shards(1).estimated_items_capacity(bytes_max / bytes_usual).weight_capacity(bytes_max as u64);
+    let options = options.build().expect("both capacities are given");
+    Cache::with_options(options, BySize, Default::default(), Default::default())
 }
 
 #[cfg(test)]
@@ -78,16 +61,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_least_of_columns_take_room_and_those_used_last_stay() {
-        let column = Column::Numbers(Numbers::of(&[Some(1)]));
-        let mut cache = Cache::new(3 * ENTRY_BYTES + 100);
-        for segment in [1, 2, 3, 3] {
-            cache.put((segment, 0), column.clone());
-        }
-        assert!(cache.get((1, 0)).is_some());
-        cache.put((4, 0), column);
-        assert_eq!([1, 2, 3, 4].map(|segment| cache.get((segment, 0)).is_some()), [true, false, true, true]);
-        (1..=4).for_each(|segment| cache.forget((segment, 0)));
-        assert_eq!((cache.bytes, cache.by_use.len()), (0, 0));
+    fn the_least_of_columns_take_room_and_one_that_is_used_outlasts_a_pass_over_all() {
+        let (column, cache) = (Column::Numbers(Numbers::of(&[Some(1)])), cache(100 * ENTRY_BYTES, ENTRY_BYTES));
+        cache.insert(0, column.clone());
+        assert!(cache.get(&0).is_some());
+        (1..1000).for_each(|segment| cache.insert(segment, column.clone()));
+        assert!(cache.get(&0).is_some() && cache.len() < 100);
     }
 }

@@ -31,7 +31,7 @@ impl Index {
         let Some(ids) = filter.workflow_ids().filter(|ids| ids.values().count() <= WORKFLOWS_MAX) else {
             return Ok(None);
         };
-        let (rows, mut head, mut bytes) = (Arc::clone(&self.inner.rows), Vec::new(), 0);
+        let (rows, mut head, mut bytes) = (&*self.inner.rows, Vec::new(), 0);
         for id in ids.values() {
             let Value::Text(id) = id else { return Ok(None) };
             let cell = cell_of(namespace_id, id);
@@ -43,9 +43,9 @@ impl Index {
             if head.len() + pairs.len() > ROWS_MAX || bytes >= BYTES_MAX {
                 return Ok(None);
             }
-            head.extend(pairs.iter().map(|(key, value)| (cell, Arc::new(RecentRow::new(&*rows, key, value)))));
+            head.extend(pairs.iter().map(|(key, value)| (cell, Arc::new(RecentRow::new(rows, key, value)))));
             turn.step().await;
         }
-        Ok(Some(View { shelf: Arc::clone(&self.inner.shelf), rows, head, parts: Vec::new() }))
+        Ok(Some(View { index: Arc::clone(&self.inner), head, parts: Vec::new() }))
     }
 }

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use super::runs::RunName;
-use super::shelf::Stored;
+use super::shelf::{Shelf, Stored};
+use super::zones::Zones;
 use crate::filter::Filter;
 use crate::marks::Marks;
 use crate::turn::Turn;
@@ -61,12 +62,17 @@ impl Part {
         self.stored.runs.find(name).is_some_and(|row| self.is_alive(row))
     }
 
-    /// False: by its zones no row that is alive matches.
-    pub(super) async fn may_match(&self, filter: &Filter, turn: &mut Turn) -> bool {
+    /// False: by its zones and its Bloom filter no row that is alive matches.
+    pub(super) async fn may_match(&self, shelf: &Shelf, filter: &Filter, turn: &mut Turn) -> bool {
         let (table, first_alive) = (self.stored.zones(), self.first_alive().unwrap_or(usize::MAX));
         let mut zones = Marks::all(table.zones.len());
         zones.keep(turn, 1, |zone| first_alive < table.zones[zone].end as usize).await;
         filter.narrow(&table, &mut zones, turn).await;
+        // Only now, since a later condition may have spared the read.
+        if !zones.is_empty() {
+            let may_have = &|key| shelf.may_have(&self.stored, key);
+            filter.narrow(&Zones { may_have, ..table }, &mut zones, turn).await;
+        }
         table.zones.is_empty() || !zones.is_empty()
     }
 

@@ -7,7 +7,7 @@
 //! F2 01 | segment                    IndexSegment
 //! F2 02 | segment                    one bit per row that is not out of date; none: all are so
 //! F2 03 | number                     IndexChanges: written, and in no segment yet
-//! F2 04 | segment | column | piece   a piece of an IndexColumn
+//! F2 04 | segment | column | piece   a piece of an IndexColumn, or of the Bloom filter
 //! ```
 
 use std::collections::VecDeque;
@@ -18,7 +18,8 @@ use bytes::{Bytes, BytesMut};
 use prost::Message;
 use storage::{Batch, Kv, KvError, Op, Scan};
 
-use super::cache::{Cache, Column};
+use super::bloom::{self, Key};
+use super::cache::{Cache, Column, Place, cache};
 use super::numbers::Numbers;
 use super::runs::{RunName, Runs};
 use super::segment::{Extent, Segment};
@@ -43,7 +44,10 @@ const PAGE_ROWS: usize = 256;
 /// Remembered, to be shared.
 const LAYOUTS_MAX: usize = 16;
 
-/// The column that says where runs are.
+/// Of what queries have read.
+const CACHED_BYTES_USUAL: usize = 32 << 10;
+
+/// The name of the column that says where runs are. The Bloom filter follows that, and has it too.
 const RUNS: &str = "";
 
 #[derive(Clone, Debug, thiserror::Error)]
@@ -63,9 +67,9 @@ impl From<ShelfError> for api::Error {
 /// See the module.
 pub(super) struct Shelf {
     kv: Arc<dyn Kv>,
-    /// A smaller segment gets no zones, which would take more memory than all else that is kept of it.
+    /// A smaller segment gets no zones, which would take more memory than all else that is kept of it, and no Bloom filter.
     zoned_rows_min: usize,
-    cache: Mutex<Cache>,
+    cache: Cache<Place, Column>,
     /// Those of the last segments. Most have the same, and in a small one they would be most of its memory.
     layouts: Mutex<VecDeque<Layout>>,
 }
@@ -95,7 +99,7 @@ impl Stored {
     }
 
     pub(super) fn zones(&self) -> Zones<'_> {
-        Zones { zones: &self.record.zones, columns: &self.columns }
+        Zones { zones: &self.record.zones, columns: &self.columns, may_have: &|_| true }
     }
 
     pub(super) fn namespace_id(&self) -> &str {
@@ -122,7 +126,7 @@ fn number_of(key: &[u8]) -> u64 {
 impl Shelf {
     /// Columns in memory take up to `cache_bytes_max`.
     pub(super) fn new(kv: Arc<dyn Kv>, cache_bytes_max: usize, zoned_rows_min: usize) -> Self {
-        Self { kv, zoned_rows_min, cache: Mutex::new(Cache::new(cache_bytes_max)), layouts: Mutex::default() }
+        Self { kv, zoned_rows_min, cache: cache(cache_bytes_max, CACHED_BYTES_USUAL), layouts: Mutex::default() }
     }
 
     fn stored(&self, id: u64, mut record: IndexSegment, runs: Runs) -> Stored {
@@ -157,10 +161,21 @@ impl Shelf {
                 self.kv.write(batch)?;
                 pieces += 1;
             }
-            columns.push(IndexColumnName { name: name.to_owned(), numbers: is_numbers, pieces });
+            columns.push(IndexColumnName { name: name.to_owned(), numbers: is_numbers, pieces, is_bloom: false });
         }
         let rows = u32::try_from(segment.rows).expect("the rows of a segment");
-        let zones = if segment.rows >= self.zoned_rows_min { zones::of(segment) } else { Vec::new() };
+        let mut zones = Vec::new();
+        if segment.rows >= self.zoned_rows_min {
+            zones = zones::of(segment);
+            let (mut batch, mut pieces) = (Batch::default(), 0);
+            for piece in bloom::of(segment) {
+                size_bytes += piece.len() as u64;
+                batch.put(piece_key(id, columns.len(), pieces), piece);
+                pieces += 1;
+            }
+            self.kv.write(batch)?;
+            columns.push(IndexColumnName { name: RUNS.to_owned(), numbers: true, pieces, is_bloom: true });
+        }
         let namespace_id = namespace_id.to_owned();
         let record = IndexSegment { namespace_id, rows, columns, size_bytes, run_ids: runs.ids, zones };
         Ok(self.stored(id, record, runs))
@@ -190,13 +205,11 @@ impl Shelf {
     pub(super) fn remove(&self, segment: &Stored) -> Result<(), ShelfError> {
         let mut batch = Batch::default();
         for (index, column) in segment.columns.iter().enumerate() {
-            (0..column.pieces).for_each(|piece| batch.delete(piece_key(segment.id, index, piece)));
+            for piece in 0..column.pieces {
+                batch.delete(piece_key(segment.id, index, piece));
+                self.cache.remove(&(segment.id, index, piece));
+            }
         }
-        let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
-        for index in 0..segment.columns.len() {
-            cache.forget((segment.id, index));
-        }
-        drop(cache);
         self.write(batch)
     }
 
@@ -211,13 +224,14 @@ impl Shelf {
             match self.column(stored.id, index, name)? {
                 Column::Numbers(numbers) => drop(segment.numbers.insert(name.name.clone(), numbers)),
                 Column::Texts(texts) => drop(segment.texts.insert(name.name.clone(), texts)),
+                Column::Bloom(_) => return Err(ShelfError::Damaged("a segment")),
             }
         }
         Ok(segment)
     }
 
     fn column(&self, segment: u64, index: usize, name: &IndexColumnName) -> Result<Column, ShelfError> {
-        if let Some(column) = self.cache.lock().unwrap_or_else(PoisonError::into_inner).get((segment, index)) {
+        if let Some(column) = self.cache.get(&(segment, index, 0)) {
             return Ok(column);
         }
         let stored = self.stored_column(segment, index, name.pieces)?;
@@ -227,8 +241,23 @@ impl Shelf {
             Texts::decode(stored).map(Column::Texts)
         };
         let column = column.ok_or(ShelfError::Damaged("a column"))?;
-        self.cache.lock().unwrap_or_else(PoisonError::into_inner).put((segment, index), column.clone());
+        self.cache.insert((segment, index, 0), column.clone());
         Ok(column)
+    }
+
+    /// False: by its Bloom filter the segment does not have it. If that cannot be read, the column will tell why.
+    pub(super) fn may_have(&self, stored: &Stored, key: Key) -> bool {
+        let Some(index) = stored.columns.iter().rposition(|column| column.is_bloom && column.pieces > 0) else {
+            return true;
+        };
+        let number = key.piece(stored.columns[index].pieces);
+        if let Some(Column::Bloom(piece)) = self.cache.get(&(stored.id, index, number)) {
+            return key.may_be_in(&piece);
+        }
+        let Ok(Some(piece)) = self.kv.get(&piece_key(stored.id, index, number)) else { return true };
+        // It is to keep no part of a block.
+        self.cache.insert((stored.id, index, number), Column::Bloom(Bytes::copy_from_slice(&piece)));
+        key.may_be_in(&piece)
     }
 
     fn stored_column(&self, segment: u64, index: usize, pieces: u32) -> Result<IndexColumn, ShelfError> {

@@ -3,6 +3,7 @@
 
 mod narrow;
 mod room;
+mod tally;
 mod zones;
 
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -220,7 +221,9 @@ impl Dice {
         }
     }
 
-    fn request(&self, ask: Ask) -> VisibilityRequest {
+    fn request(&self) -> VisibilityRequest {
+        let list = ListExecutions { page_size: 1 + u32::try_from(self.below(9)).expect("small"), ..Default::default() };
+        let ask = if self.below(3) == 0 { Ask::Count(CountExecutions {}) } else { Ask::List(list) };
         let mut query = if self.below(4) == 0 { String::new() } else { self.condition(2) };
         if self.below(6) == 0 {
             let named = self.pick(&[
@@ -312,11 +315,8 @@ fn replay(kv: &dyn Kv, before: &MemoryKv) {
 }
 
 /// One request, and for all pages that there are.
-async fn compare(dice: &Dice, walk: &Service, indexed: &Service) {
+async fn compare(mut request: VisibilityRequest, walk: &Service, indexed: &Service) {
     let deadline = Instant::now() + Duration::from_secs(600);
-    let list = ListExecutions { page_size: 1 + u32::try_from(dice.below(9)).expect("small"), ..Default::default() };
-    let ask = if dice.below(3) == 0 { Ask::Count(CountExecutions {}) } else { Ask::List(list) };
-    let mut request = dice.request(ask);
     loop {
         let is_list = matches!(request.ask, Some(Ask::List(_)));
         let expected = walk.call(request.clone(), deadline).await;
@@ -346,7 +346,7 @@ async fn check(seed: u64) {
     let unbuilt = Index::new(Arc::clone(&memory) as _, Arc::clone(&walked) as _, 0).expect("memory gives it");
     let walk = Service::new(walked, unbuilt, None);
     let mut index = open();
-    let mut retired = Vec::new();
+    let (mut retired, mut request) = (Vec::new(), dice.request());
     for _ in 0..40 {
         if dice.below(12) == 0 {
             // A crash: what was not written down is gone, and comes again from the log.
@@ -371,7 +371,10 @@ async fn check(seed: u64) {
         if dice.below(6) == 0 {
             memory.checkpoint().expect("memory takes it");
         }
-        compare(&dice, &walk, &indexed).await;
+        // The last one again: segments remember what they have answered.
+        compare(request, &walk, &indexed).await;
+        request = dice.request();
+        compare(request.clone(), &walk, &indexed).await;
     }
     let is_done = (0..10_000).any(|_| !index.step(&mut retired).expect("memory gives it") && retired.is_empty());
     assert!(is_done, "there is an end to the work");
@@ -586,10 +589,16 @@ impl Aged {
         while self.index.step(&mut Vec::new()).expect("memory gives it") {}
     }
 
+    /// Whoever reads one of these from now on fails.
+    fn lose(&self, segments: std::ops::Range<u64>) {
+        let columns_of = |segment: u64| [&[0xF2, 4], &segment.to_be_bytes()[..]].concat();
+        self.write(|batch| batch.delete_range(columns_of(segments.start), columns_of(segments.end)));
+    }
+
     /// Of one run; returns the next token.
-    async fn page(&self, next_page_token: Bytes) -> Bytes {
-        let ask = Some(Ask::List(ListExecutions { page_size: 1, next_page_token }));
-        let request = VisibilityRequest { namespace_id: "one".to_owned(), ask, ..Default::default() };
+    async fn page(&self, query: &str, next_page_token: Bytes) -> Bytes {
+        let (ask, query) = (Some(Ask::List(ListExecutions { page_size: 1, next_page_token })), query.to_owned());
+        let request = VisibilityRequest { namespace_id: "one".to_owned(), query, ask, ..Default::default() };
         let service = Service::new(Arc::clone(&self.rows) as _, self.index.clone(), None);
         let response = service.call(request, Instant::now() + Duration::from_secs(600)).await.expect("a page");
         ListWorkflowExecutionsResponse::decode(response.body).expect("a page").next_page_token.into()
@@ -598,17 +607,16 @@ impl Aged {
 
 #[tokio::test]
 async fn a_page_reads_neither_older_nor_newer_segments() {
-    let aged = Aged::new();
-    let mut token = Bytes::new();
-    for _ in 0..Aged::RUNS / 2 {
-        token = aged.page(token).await;
+    for query in ["", "ORDER BY StartTime", "ORDER BY CloseTime DESC", "ORDER BY TaskQueue, StartTime DESC"] {
+        let aged = Aged::new();
+        let mut token = Bytes::new();
+        for _ in 0..Aged::RUNS / 2 {
+            token = aged.page(query, token).await;
+        }
+        [0..3, 7..10].into_iter().for_each(|segments| aged.lose(segments));
+        aged.page(query, token).await;
+        assert_eq!(aged.index.progress(), None, "no column was missed");
     }
-    let columns_of = |segment: u64| [&[0xF2, 4], &segment.to_be_bytes()[..]].concat();
-    aged.write(|batch| {
-        [0, 7].into_iter().for_each(|first| batch.delete_range(columns_of(first), columns_of(first + 3)))
-    });
-    aged.page(token).await;
-    assert_eq!(aged.index.progress(), None, "no column was missed");
 }
 
 #[test]

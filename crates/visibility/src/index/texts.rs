@@ -68,14 +68,23 @@ pub(super) fn entry_of_text(text: &str) -> Vec<u8> {
 pub(super) fn entry_of_json(json: &[u8]) -> Option<Vec<u8>> {
     match serde_json::from_slice(json).ok()? {
         Json::Null => None,
-        Json::String(text) => Some(entry_of_text(&text)),
-        Json::Number(number) if number.is_i64() => {
-            // The sign bit turned round, so that bytes are in the order of numbers.
-            let ordered = number.as_i64().unwrap_or_default().cast_unsigned() ^ (1 << 63);
-            Some([&[INTEGER], &ordered.to_be_bytes()[..]].concat())
-        }
-        _ => Some([&[JSON], json].concat()),
+        value => Some(plain_entry(&value).unwrap_or_else(|| [&[JSON], json].concat())),
     }
+}
+
+/// None: it is neither a string nor an integer.
+pub(super) fn plain_entry(value: &Json) -> Option<Vec<u8>> {
+    value.as_str().map(entry_of_text).or_else(|| value.as_i64().map(entry_of_integer))
+}
+
+pub(super) fn entry_of_integer(number: i64) -> Vec<u8> {
+    // The sign bit turned round, so that bytes are in the order of numbers.
+    [&[INTEGER], &(number.cast_unsigned() ^ (1 << 63)).to_be_bytes()[..]].concat()
+}
+
+/// None: the entry is a plain one.
+pub(super) fn json_of(entry: &[u8]) -> Option<Json> {
+    serde_json::from_slice(entry.strip_prefix(&[JSON])?).ok()
 }
 
 /// Only the text that printing the UUID gives back may be stored as its 16 bytes.

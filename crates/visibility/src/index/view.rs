@@ -3,19 +3,20 @@
 
 use std::sync::Arc;
 
-use base::{CELLS, Cell, CellRange};
+use base::{CELLS, Cell};
 
+use super::Inner;
 use super::part::Part;
 use super::recent::RecentRow;
 use super::segment::{CELL, CLOSE, RUN_ID, START, Segment, WORKFLOW_ID, first_row, is_number, own_of};
 use super::select::first_rows;
 use super::shelf::{Shelf, ShelfError};
+use super::tally::{Groups, Question};
 use super::texts;
 use crate::document::{Document, Field};
-use crate::list::{Counts, Place, Ranking, by_times};
+use crate::list::{Counts, Place, Ranking, by_key};
 use crate::marks::Marks;
 use crate::query::Query;
-use crate::rows::Rows;
 use crate::turn::Turn;
 use crate::value::Value;
 
@@ -24,8 +25,7 @@ const PIECE_ROWS: usize = 1024;
 
 /// See the module.
 pub(crate) struct View {
-    pub(super) shelf: Arc<Shelf>,
-    pub(super) rows: Arc<dyn Rows>,
+    pub(super) index: Arc<Inner>,
     pub(super) head: Vec<(Cell, Arc<RecentRow>)>,
     pub(super) parts: Vec<Part>,
 }
@@ -60,10 +60,13 @@ impl Names<'_> {
 /// Whether it is known without a look at its columns that the segment has nothing for the page.
 fn is_beside(part: &Part, query: &Query, page: &Ranking<'_, Found>) -> bool {
     let Some(first_alive) = part.first_alive() else { return true };
-    let Some(extent) = part.stored.extent.get().filter(|_| query.order_by.is_empty()) else { return false };
+    let Some(extent) = part.stored.extent.get() else { return false };
+    let zones = part.stored.zones();
+    let ends =
+        query.order_by.iter().map(|(field, descends)| zones.ends(field, *descends, first_alive).map(<(_, _)>::from));
+    let Some((firsts, lasts)) = ends.collect::<Option<(Vec<_>, Vec<_>)>>() else { return false };
     let (close, start) = if first_alive < extent.open_rows { extent.first } else { extent.first_closed };
-    let is_listed = page.after().is_some_and(|after| by_times(extent.last, (after.close, after.start)).is_lt());
-    is_listed || page.is_full_before(&[], close, start)
+    page.begins_behind(&lasts, extent.last.0, extent.last.1) || page.is_full_before(&firsts, close, start)
 }
 
 /// The first row that stands behind this place in the usual order of lists.
@@ -82,24 +85,43 @@ impl View {
         self.head_pieces() + self.parts.len()
     }
 
+    /// None: the piece is of the head.
+    fn part(&self, piece: usize) -> Option<&Part> {
+        piece.checked_sub(self.head_pieces()).map(|index| &self.parts[index])
+    }
+
     fn head_pieces(&self) -> usize {
         self.head.len().div_ceil(PIECE_ROWS)
     }
 
-    /// Offers the page what one piece has for it. The newest pieces come first: once they have filled the
-    /// page, the others are done at their first row.
+    /// Puts the segments in the order in which a list is to ask them: the newest first, or those whose zones promise most
+    /// for its `ORDER BY`.
+    pub(crate) fn arrange(&mut self, query: &Query) {
+        self.parts.reverse();
+        let Some((field, descends)) = query.order_by.first() else { return };
+        let first =
+            |part: &Part| part.stored.zones().ends(field, *descends, part.first_alive()?).map(|[first, _]| first);
+        let mut parts: Vec<_> = self.parts.drain(..).map(|part| (first(&part), part)).collect();
+        parts.sort_by(|(left, _), (right, _)| match (left, right) {
+            (Some(left), Some(right)) => by_key(left.as_ref(), right.as_ref(), *descends),
+            _ => left.is_some().cmp(&right.is_some()),
+        });
+        self.parts.extend(parts.into_iter().map(|(_, part)| part));
+    }
+
+    /// Offers the page what one piece has for it. When they are [arranged](Self::arrange), once the first have filled the
+    /// page the others are not read.
     pub(crate) async fn list(
         &self,
         piece: usize,
-        query: &Query,
-        cells: &[CellRange],
+        question: &Question<'_>,
         page: &mut Ranking<'_, Found>,
         turn: &mut Turn,
     ) -> Result<(), ShelfError> {
+        let query = question.query;
         page.settle();
-        let Some(part) = piece.checked_sub(self.head_pieces()).map(|index| &self.parts[self.parts.len() - 1 - index])
-        else {
-            for document in self.matching_head(piece, query, cells, turn).await {
+        let Some(part) = self.part(piece) else {
+            for document in self.matching_head(piece, question, turn).await {
                 let keys: Vec<Option<Value>> = query.order_by.iter().map(|(field, _)| document.value(field)).collect();
                 if page.is_full_before(&keys, document.close_nanos(), document.start_nanos()) {
                     continue;
@@ -111,19 +133,21 @@ impl View {
             return Ok(());
         };
         // Columns that are not read need no room in memory: with many executions there is not enough for all.
-        if is_beside(part, query, page) || !part.may_match(&query.filter, turn).await {
+        let has_none = || self.index.tallies.get(part, question).is_some_and(|groups| groups.is_empty());
+        if is_beside(part, query, page) || has_none() || !part.may_match(&self.index.shelf, &query.filter, turn).await {
             return Ok(());
         }
-        let (mut segment, matching) = self.matching(part, query, cells, turn).await?;
+        let (mut segment, matching) = self.matching(part, question, turn).await?;
         if matching.is_empty() {
+            self.index.tallies.put(part, question, Groups::default());
             return Ok(());
         }
         segment.numbers.extend(
-            self.shelf.read(&part.stored, |name, is_of_numbers| is_of_numbers && TIMES.contains(&name))?.numbers,
+            self.index.shelf.read(&part.stored, |name, is_of_numbers| is_of_numbers && TIMES.contains(&name))?.numbers,
         );
         part.stored.extent.get_or_init(|| segment.extent());
         // Few segments have rows of the page, and names take the most room.
-        let mut names = Names { shelf: &self.shelf, part, read: None };
+        let mut names = Names { shelf: &self.index.shelf, part, read: None };
         let first = match page.after() {
             Some(after) => first_behind(&segment, &mut names, after)?,
             None => 0,
@@ -146,25 +170,27 @@ impl View {
     pub(crate) async fn count(
         &self,
         piece: usize,
-        query: &Query,
-        cells: &[CellRange],
+        question: &Question<'_>,
         counts: &mut Counts<'_>,
         turn: &mut Turn,
     ) -> Result<(), ShelfError> {
-        let Some(part) = piece.checked_sub(self.head_pieces()).map(|index| &self.parts[index]) else {
-            for document in self.matching_head(piece, query, cells, turn).await {
+        let Some(part) = self.part(piece) else {
+            for document in self.matching_head(piece, question, turn).await {
                 counts.add_one(document);
             }
             return Ok(());
         };
-        if !part.may_match(&query.filter, turn).await {
-            return Ok(());
-        }
-        let (segment, matching) = self.matching(part, query, cells, turn).await?;
-        match &query.group_by {
-            None => counts.add(None, i64::try_from(matching.len()).expect("the rows of a segment")),
-            Some(field) => count_groups(&segment, &matching, field, counts),
-        }
+        let groups = match self.index.tallies.get(part, question) {
+            Some(groups) => groups,
+            None if !part.may_match(&self.index.shelf, &question.query.filter, turn).await => return Ok(()),
+            None => {
+                let (segment, matching) = self.matching(part, question, turn).await?;
+                let groups = groups_of(&segment, &matching, question.query.group_by.as_ref());
+                self.index.tallies.put(part, question, Arc::clone(&groups));
+                groups
+            }
+        };
+        groups.iter().for_each(|(value, count)| counts.add(value.clone(), *count));
         Ok(())
     }
 
@@ -172,25 +198,24 @@ impl View {
     async fn matching(
         &self,
         part: &Part,
-        query: &Query,
-        cells: &[CellRange],
+        question: &Question<'_>,
         turn: &mut Turn,
     ) -> Result<(Segment, Marks), ShelfError> {
-        let (segment, mut rows) = (self.read(part, query, cells)?, part.marks());
-        segment.narrow_to_cells(cells, &mut rows);
-        query.filter.narrow(&segment, &mut rows, turn).await;
+        let (segment, mut rows) = (self.read(part, question)?, part.marks());
+        segment.narrow_to_cells(question.cells, &mut rows);
+        question.query.filter.narrow(&segment, &mut rows, turn).await;
         // Not for the thousands that are passed over: a pause costs more than a look at their zones.
         turn.pause().await;
         Ok((segment, rows))
     }
 
-    fn read(&self, part: &Part, query: &Query, cells: &[CellRange]) -> Result<Segment, ShelfError> {
-        let mut fields = Vec::new();
+    fn read(&self, part: &Part, question: &Question<'_>) -> Result<Segment, ShelfError> {
+        let (Question { query, cells, .. }, mut fields) = (question, Vec::new());
         query.filter.add_fields(&mut fields);
         fields.extend(query.order_by.iter().map(|(field, _)| field));
         fields.extend(&query.group_by);
         let is_all = cells.iter().map(|range| range.end - range.start).sum::<u16>() >= CELLS;
-        self.shelf.read(&part.stored, |name, is_of_numbers| {
+        self.index.shelf.read(&part.stored, |name, is_of_numbers| {
             if name == CELL && is_of_numbers {
                 return !is_all;
             }
@@ -201,18 +226,21 @@ impl View {
         })
     }
 
-    async fn matching_head(&self, piece: usize, query: &Query, cells: &[CellRange], turn: &mut Turn) -> Vec<&Document> {
+    async fn matching_head(&self, piece: usize, question: &Question<'_>, turn: &mut Turn) -> Vec<&Document> {
         let rows = self.head[piece * PIECE_ROWS..].iter().take(PIECE_ROWS);
-        let asked = rows.filter(|(cell, _)| cells.iter().any(|range| range.contains(*cell)));
-        let documents: Vec<&Document> = asked.filter_map(|(_, row)| row.document(&*self.rows)).collect();
-        let matching = query.filter.matching(&documents, turn).await;
+        let asked = rows.filter(|(cell, _)| question.cells.iter().any(|range| range.contains(*cell)));
+        let documents: Vec<&Document> = asked.filter_map(|(_, row)| row.document(&*self.index.rows)).collect();
+        let matching = question.query.filter.matching(&documents, turn).await;
         turn.pause().await;
         matching.from(0).map(|row| documents[row]).collect()
     }
 }
 
-/// Adds the matching rows to their groups.
-fn count_groups(segment: &Segment, matching: &Marks, field: &Field, counts: &mut Counts<'_>) {
+fn groups_of(segment: &Segment, matching: &Marks, group_by: Option<&Field>) -> Groups {
+    let Some(field) = group_by else {
+        let count = i64::try_from(matching.len()).expect("the rows of a segment");
+        return (count > 0).then_some((None, count)).into_iter().collect();
+    };
     let numbers = segment.numbers.get(field.name()).filter(|_| is_number(field));
     let texts = segment.texts.get(field.name());
     let codes = numbers.map(|numbers| &numbers.packed).or_else(|| texts.map(|texts| &texts.codes));
@@ -225,12 +253,10 @@ fn count_groups(segment: &Segment, matching: &Marks, field: &Field, counts: &mut
         }
         groups[code] += 1;
     });
-    for (code, count) in groups.into_iter().enumerate().filter(|(_, count)| *count > 0) {
-        let value = match (numbers, texts) {
-            (Some(numbers), _) => numbers.value(code as u64, field.kind()),
-            (_, Some(texts)) if code > 0 => texts::value_of(texts.entry(code), field.kind()),
-            _ => None,
-        };
-        counts.add(value, count);
-    }
+    let value = |code: usize| match (numbers, texts) {
+        (Some(numbers), _) => numbers.value(code as u64, field.kind()),
+        (_, Some(texts)) if code > 0 => texts::value_of(texts.entry(code), field.kind()),
+        _ => None,
+    };
+    groups.into_iter().enumerate().filter(|(_, count)| *count > 0).map(|(code, count)| (value(code), count)).collect()
 }

@@ -11,11 +11,14 @@ use api::internal::{IndexColumnName, IndexTimes, IndexValues, IndexZone};
 use base::AttributeType;
 use bytes::Bytes;
 
+use super::bloom::{self, Key};
 use super::numbers::{self, Numbers};
 use super::segment::{CLOSE, Extent, START, Segment, is_number, own_of};
 use super::texts::{self, Texts};
 use crate::condition::{Condition, Test};
+use crate::document::Field;
 use crate::filter::Table;
+use crate::list::by_key;
 use crate::marks::Marks;
 use crate::turn::{LONG_LOOK, Turn};
 use crate::value::Value;
@@ -28,7 +31,12 @@ const BYTES_MAX: usize = 512;
 pub(super) struct Zones<'a> {
     pub(super) zones: &'a [IndexZone],
     pub(super) columns: &'a [IndexColumnName],
+    /// Of the whole segment. It is asked only where a zone does not list its values.
+    pub(super) may_have: &'a (dyn Fn(Key) -> bool + Sync),
 }
+
+/// No value stands before the first in a list, and none behind the second.
+pub(super) type Ends = [Option<Value>; 2];
 
 /// In the order of the rows. Their columns are in that of the segment: numbers, then texts.
 pub(super) fn of(segment: &Segment) -> Vec<IndexZone> {
@@ -95,15 +103,33 @@ fn of_texts(column: &Texts, rows: Range<usize>) -> IndexValues {
     IndexValues { is_known: true, has_none: is_used[0], are_ends, numbers: Vec::new(), entries }
 }
 
+impl Zones<'_> {
+    fn column(&self, field: &Field, name: &str) -> Option<usize> {
+        self.columns.iter().position(|column| column.name == name && column.numbers == is_number(field))
+    }
+
+    /// Of the zones that have this row or later ones. None: they do not say.
+    pub(super) fn ends(&self, field: &Field, descends: bool, first_row: usize) -> Option<Ends> {
+        let mut found = Vec::new();
+        for zone in self.zones.iter().filter(|zone| first_row < zone.end as usize && own_of(field).is_none()) {
+            let Some(at) = self.column(field, field.name()) else { return Some([None, None]) };
+            let values = zone.columns.get(at).filter(|values| is_telling(values, field.kind()))?;
+            found.extend(known(values, field.kind()).into_iter().chain(values.has_none.then_some(None)));
+        }
+        let order = |left: &&Option<Value>, right: &&Option<Value>| by_key(left.as_ref(), right.as_ref(), descends);
+        Some([found.iter().min_by(order)?.clone(), found.iter().max_by(order)?.clone()])
+    }
+}
+
 impl Table for Zones<'_> {
     async fn narrow(&self, condition: &Condition, zones: &mut Marks, turn: &mut Turn) {
         let field = &condition.field;
-        let may_meet = |zone: &IndexZone, name: &str| {
-            let is_it = |column: &IndexColumnName| column.name == name && column.numbers == is_number(field);
-            match self.columns.iter().position(is_it) {
-                Some(at) => zone.columns.get(at).is_none_or(|values| may_meet(values, condition)),
-                None => condition.is_met(None),
-            }
+        let may_have = |name| bloom::keys_for(condition, name).is_none_or(|keys| keys.into_iter().any(self.may_have));
+        let may_meet = |zone: &IndexZone, name| match self.column(field, name) {
+            Some(at) => zone.columns.get(at).is_none_or(|values| {
+                may_meet(values, condition) && (values.is_known && !values.are_ends || may_have(name))
+            }),
+            None => condition.is_met(None),
         };
         // What is its own root matches where its own id does.
         let names = [Some(field.name()), own_of(field)];
@@ -112,12 +138,14 @@ impl Table for Zones<'_> {
     }
 }
 
+/// Whether all values are among those that it names, or between them.
+fn is_telling(values: &IndexValues, kind: AttributeType) -> bool {
+    values.is_known && (!values.are_ends || values.entries.iter().all(|entry| texts::is_in_order(entry, kind)))
+}
+
 fn may_meet(values: &IndexValues, condition: &Condition) -> bool {
     let kind = condition.field.kind();
-    if !values.is_known || values.has_none && condition.is_met(None) {
-        return true;
-    }
-    if values.are_ends && !values.entries.iter().all(|entry| texts::is_in_order(entry, kind)) {
+    if !is_telling(values, kind) || values.has_none && condition.is_met(None) {
         return true;
     }
     let found = known(values, kind);

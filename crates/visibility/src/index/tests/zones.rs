@@ -7,16 +7,25 @@ use super::*;
 use crate::document::Document;
 use crate::index::part::Part;
 use crate::index::segment::Segment;
+use crate::list::by_key;
+use crate::query::Query;
 use crate::turn::with_pauses;
 
-fn part(documents: &[Document]) -> (Part, Segment) {
-    let segment = Segment::of("one", documents.iter().map(Cow::Borrowed));
-    let stored = Shelf::new(Arc::new(MemoryKv::new()), 0, 0).put(1, "one", &segment).expect("memory takes it");
-    (Part::new(stored, None), segment)
+/// A segment, and where it is kept.
+struct Kept {
+    shelf: Shelf,
+    part: Part,
 }
 
-fn may_match(part: &Part, text: &str) -> bool {
-    with_pauses(async |turn| part.may_match(&filter(text), turn).await).0
+fn part(documents: &[Document]) -> (Kept, Segment) {
+    let segment = Segment::of("one", documents.iter().map(Cow::Borrowed));
+    let shelf = Shelf::new(Arc::new(MemoryKv::new()), 8 << 10, 0);
+    let part = Part::new(shelf.put(1, "one", &segment).expect("memory takes it"), None);
+    (Kept { shelf, part }, segment)
+}
+
+fn may_match(Kept { shelf, part }: &Kept, text: &str) -> bool {
+    with_pauses(async |turn| part.may_match(shelf, &filter(text), turn).await).0
 }
 
 /// About the values of the documents from this one on.
@@ -45,15 +54,67 @@ fn a_segment_is_left_out_only_if_none_of_its_documents_matches() {
     for _ in 0..300 {
         let first = usize::try_from(dice.below(4000)).expect("small");
         let documents = &all[first..first + dice.pick(&[1, 3, 20, 60, 200])];
-        let (part, segment) = part(documents);
-        assert_eq!(part.stored.extent.get(), Some(&segment.extent()));
+        let (kept, segment) = part(documents);
+        assert_eq!(kept.part.stored.extent.get(), Some(&segment.extent()));
         for text in (0..30).map(|at| if at % 3 == 0 { condition(&dice) } else { near(&dice, first) }) {
-            let (is_empty, may_match) = (matching(documents, &text).is_empty(), may_match(&part, &text));
+            let (is_empty, may_match) = (matching(documents, &text).is_empty(), may_match(&kept, &text));
             assert!(may_match || is_empty, "{text}, of {} from {first}", documents.len());
             (without, left_out) = (without + u32::from(is_empty), left_out + u32::from(!may_match));
         }
     }
     assert!(left_out > without / 4 * 3 && left_out < without, "{left_out} of {without}");
+}
+
+#[test]
+fn values_in_no_order_are_found_and_few_others_pass() {
+    let (mut documents, _) = documents(&Dice(SeededEntropy::new(5)));
+    let uuid = |number: usize| format!("0199a0b1-0000-7000-8000-{number:012}");
+    for (number, document) in (0..).step_by(2).zip(&mut documents) {
+        let or_list = |json: String| if number % 3 == 0 { format!("[{json}]") } else { json };
+        let own = [
+            ("Color", or_list(format!("\"{}\"", uuid(number)))),
+            ("Size", or_list(number.to_string())),
+            ("Tags", format!("[\"all\", null, \"t-{number}\"]")),
+        ];
+        let indexed_fields =
+            own.map(|(name, json)| (name.to_owned(), Payload { data: json.into(), ..Payload::default() })).into();
+        document.info.search_attributes = Some(SearchAttributes { indexed_fields });
+    }
+    let (kept, _) = part(&documents);
+    let queries = |number: usize| {
+        [format!("Color = '{}'", uuid(number)), format!("Size IN (-1, {number})"), format!("Tags = 't-{number}'")]
+    };
+    let passing = |first| (first..8000).step_by(2).flat_map(queries).filter(|text| may_match(&kept, text)).count();
+    assert_eq!(passing(0), 12_000);
+    assert!(passing(1) < 12_000 / 200, "{}", passing(1));
+    assert!(may_match(&kept, "Size = 4.0") && may_match(&kept, "Size != 1"));
+    assert!(!may_match(&kept, "Color = 'all'"), "that is of another column");
+}
+
+#[test]
+fn no_value_stands_beyond_the_ends() {
+    let dice = Dice(SeededEntropy::new(6));
+    let (mut all, _) = documents(&dice);
+    all.iter_mut().filter(|_| dice.below(3) == 0).for_each(|document| document.info.close_time = None);
+    let names = "Color, Size, Price, Due, Tags, Urgent, WorkflowId, RootWorkflowId, RunId, CloseTime, HistoryLength";
+    let custom = custom().into_iter().filter_map(|(name, kind)| Some((name, AttributeType::from_number(kind)?)));
+    let query = Query::parse(&format!("ORDER BY {names}"), &custom.collect()).expect("a query");
+    let mut told = 0;
+    for _ in 0..100 {
+        let first = usize::try_from(dice.below(4000)).expect("small");
+        let (kept, segment) = part(&all[first..first + dice.pick(&[1, 3, 20, 60, 200])]);
+        let (first_row, descends) = (dice.pick(&[0, segment.rows / 2]), dice.below(2) == 0);
+        for (field, _) in &query.order_by {
+            let Some([first, last]) = kept.part.stored.zones().ends(field, descends, first_row) else { continue };
+            told += 1;
+            for value in (first_row..segment.rows).map(|row| segment.value(field, row)) {
+                let is_in_order =
+                    |left: &Option<_>, right: &Option<_>| by_key(left.as_ref(), right.as_ref(), descends).is_le();
+                assert!(is_in_order(&first, &value) && is_in_order(&value, &last), "{field:?}: {value:?}");
+            }
+        }
+    }
+    assert!(told > 800, "{told} of 1100");
 }
 
 #[test]
@@ -63,23 +124,23 @@ fn open_runs_count_for_as_long_as_one_of_them_is_alive() {
         document.info.close_time.take_if(|_| number < 2);
         document.info.status = if number < 2 { 1 } else { [2, 6][number % 2] };
     }
-    let (mut part, _) = part(&documents);
-    let may = |part: &Part, status| may_match(part, &format!("ExecutionStatus = '{status}'"));
-    assert_eq!(["Completed", "Failed", "ContinuedAsNew"].map(|status| may(&part, status)), [true, false, true]);
+    let (mut kept, _) = part(&documents);
+    let may = |kept: &Kept, status| may_match(kept, &format!("ExecutionStatus = '{status}'"));
+    assert_eq!(["Completed", "Failed", "ContinuedAsNew"].map(|status| may(&kept, status)), [true, false, true]);
     for row in 0..2 {
-        assert!(may(&part, "Running"));
-        part.outdate(row);
+        assert!(may(&kept, "Running"));
+        kept.part.outdate(row);
     }
-    assert!(!may(&part, "Running"));
+    assert!(!may(&kept, "Running"));
 }
 
 #[test]
 fn values_that_are_too_long_to_be_kept_may_be_any() {
     let (mut documents, _) = documents(&Dice(SeededEntropy::new(3)));
     documents[0].info.task_queue = "z".repeat(1000);
-    let (part, _) = part(&documents[..10]);
-    assert!(may_match(&part, "TaskQueue = 'a'") && !may_match(&part, "WorkflowType = 'a'"));
-    assert!(part.stored.zones().zones[0].encoded_len() < 1000);
+    let (kept, _) = part(&documents[..10]);
+    assert!(may_match(&kept, "TaskQueue < 'a'") && !may_match(&kept, "WorkflowType = 'a'"));
+    assert!(kept.part.stored.zones().zones[0].encoded_len() < 1000);
 }
 
 #[test]
@@ -92,13 +153,13 @@ fn entries_that_are_not_in_the_order_of_their_values_may_be_any() {
             own.map(|(name, json)| (name.to_owned(), Payload { data: json.into(), ..Payload::default() })).into();
         document.info.search_attributes = Some(SearchAttributes { indexed_fields });
     }
-    let (part, _) = part(&documents[..20]);
+    let (kept, _) = part(&documents[..20]);
     for text in ["Price > 15", "Due > '2030-01-02T20:30:00Z'"] {
-        assert!(!matching(&documents[..20], text).is_empty() && may_match(&part, text), "{text}");
+        assert!(!matching(&documents[..20], text).is_empty() && may_match(&kept, text), "{text}");
     }
 }
 
-async fn found(service: &Service, query: &str) -> Result<(usize, i64), api::Error> {
+pub(super) async fn found(service: &Service, query: &str) -> Result<(usize, i64), api::Error> {
     let call = async |ask| {
         let (namespace_id, query) = ("one".to_owned(), query.to_owned());
         let request = VisibilityRequest { namespace_id, query, ask: Some(ask), ..Default::default() };
@@ -115,10 +176,9 @@ async fn the_first_queries_after_a_start_read_no_segment_that_has_nothing_for_th
     let rows = Aged::new().rows;
     let aged = Aged { index: Aged::open(&rows), rows };
     aged.write(|_| {});
-    let columns_of = |segment: u64| [&[0xF2, 4], &segment.to_be_bytes()[..]].concat();
-    aged.write(|batch| batch.delete_range(columns_of(0), columns_of(5)));
+    aged.lose(0..5);
     let service = Service::new(Arc::clone(&aged.rows) as _, aged.index.clone(), None);
-    aged.page(Bytes::new()).await;
+    aged.page("", Bytes::new()).await;
     for (query, runs) in [
         ("StartTime >= 1020000000000", 11),
         ("CloseTime IS NULL", 0),
