@@ -36,13 +36,14 @@ mod view;
 mod build;
 mod demand;
 mod feed;
+mod settle;
 mod upkeep;
 
+use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use api::Error;
 use base::Cell;
-use bytes::Bytes;
 use storage::{Kv, Op};
 
 pub use self::build::Progress;
@@ -54,12 +55,14 @@ pub(crate) use self::view::{Found, View};
 use self::build::Building;
 use self::demand::Demand;
 use self::noted::Noted;
-use self::recent::RecentRow;
-use self::segment::{CELL, ROWS_MAX, RUN_ID, WORKFLOW_ID};
+use self::part::Resting;
+use self::segment::ROWS_MAX;
+use self::settle::Change;
 use self::shelf::Shelf;
-use self::spaces::{Recent, Space, Spaces};
+use self::spaces::{Space, Spaces};
 use self::tally::Tallies;
-use crate::rows::{Rows, Run};
+use crate::rows::Rows;
+use crate::turn::Turn;
 
 /// See [`Inner::head_rows`].
 const HEAD_ROWS: usize = 4096;
@@ -94,6 +97,8 @@ struct Inbox {
 #[derive(Default)]
 struct State {
     spaces: Spaces,
+    /// Out of the inbox, and not in the spaces yet: the first has to wait for a segment that rests.
+    unsettled: VecDeque<Change>,
     noted: Noted,
     /// One of the lists of changes in the store has a range. A start that finds it there has to build the index anew.
     has_noted_range: bool,
@@ -102,6 +107,8 @@ struct State {
     /// None: complete.
     building: Option<Building>,
     demand: Demand,
+    /// Of the upkeep, since segments were last put to rest.
+    looks: u32,
 }
 
 impl Index {
@@ -152,22 +159,6 @@ impl Index {
         self.inner.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The state with everything that was written before the call.
-    fn settled(&self) -> MutexGuard<'_, State> {
-        let mut state = self.locked();
-        let changes = std::mem::take(&mut self.inbox().changes);
-        // A run that starts and ends within moments is looked at once.
-        let last: foldhash::HashMap<&Bytes, usize> =
-            changes.iter().enumerate().filter_map(|(at, (_, change))| Some((key_of(change)?, at))).collect();
-        for (at, (number, change)) in changes.iter().enumerate() {
-            state.noted.mention(*number);
-            if key_of(change).is_none_or(|key| last.get(key) == Some(&at)) {
-                state.take(&self.inner, *number, change);
-            }
-        }
-        state
-    }
-
     /// What its segments take in the store, before that compresses them.
     #[must_use]
     pub fn size_bytes(&self) -> u64 {
@@ -185,8 +176,17 @@ impl Index {
     }
 
     /// None: the index is not complete yet.
-    pub(crate) fn view(&self, namespace_id: &str) -> Option<View> {
-        let mut state = self.settled();
+    pub(crate) async fn view(&self, namespace_id: &str, turn: &mut Turn) -> Option<View> {
+        loop {
+            match self.try_settled().map(|state| self.view_of(state, namespace_id)) {
+                Ok(view) => return view,
+                Err(Resting(stored)) => self.wake(&stored),
+            }
+            turn.pause().await;
+        }
+    }
+
+    fn view_of(&self, mut state: MutexGuard<'_, State>, namespace_id: &str) -> Option<View> {
         if state.building.is_some() {
             return None;
         }
@@ -200,124 +200,9 @@ impl Index {
     }
 }
 
-fn key_of(change: &Op) -> Option<&Bytes> {
-    match change {
-        Op::Put { key, .. } | Op::Delete { key } => Some(key),
-        Op::DeleteRange { .. } => None,
-    }
-}
-
 /// Every key of a row begins with its cell.
 fn cell_of(key: &[u8]) -> Option<Cell> {
     Cell::new(u16::from_be_bytes(*key.first_chunk()?))
-}
-
-impl State {
-    fn take(&mut self, inner: &Inner, number: u64, change: &Op) {
-        match change {
-            Op::Put { key, value } => {
-                let Some(run) = inner.rows.run(key) else { return };
-                self.put(key, run, RecentRow::new(&*inner.rows, key, value), number);
-            }
-            Op::Delete { key } => {
-                if let Some(building) = &mut self.building {
-                    building.forget(key);
-                }
-                let Some(run) = inner.rows.run(key) else { return };
-                let recent = self.spaces.change(&run.namespace_id, |space| {
-                    space.outdate(&run);
-                    space.head.remove(key)
-                });
-                if let Some(recent) = recent {
-                    self.noted.release(recent.noted);
-                }
-            }
-            Op::DeleteRange { start, end } => {
-                self.has_noted_range = true;
-                if let Some(building) = &mut self.building {
-                    building.forget_range(start, end);
-                }
-                for (namespace_id, key) in self.head_keys(start, end) {
-                    self.leave_head(&namespace_id, &key);
-                }
-                if let Err(error) = self.outdate_range(inner, start, end) {
-                    tracing::error!(%error, "the index of executions is made anew");
-                    self.begin_anew(number);
-                }
-            }
-        }
-    }
-
-    /// Without the segments. Nothing that is written from `number` on can be missed.
-    fn begin_anew(&mut self, number: u64) {
-        self.spaces.clear_parts();
-        self.building = Some(Building::anew(number));
-    }
-
-    fn head_keys(&self, start: &Bytes, end: &Bytes) -> Vec<(String, Bytes)> {
-        let range = (start.clone()..end.clone(), start < end);
-        let keys = self
-            .spaces
-            .with_heads()
-            .filter(|_| range.1)
-            .flat_map(|(id, space)| space.head.range(range.0.clone()).map(|(key, _)| (id.to_owned(), key.clone())));
-        keys.collect()
-    }
-
-    /// In the segments. Lists wait meanwhile.
-    fn outdate_range(&mut self, inner: &Inner, start: &[u8], end: &[u8]) -> Result<(), ShelfError> {
-        self.spaces.change_all(|space| outdate_range(space, inner, start, end))
-    }
-
-    /// What the segments say of the run is so no more.
-    fn outdate(&mut self, run: &Run) {
-        self.spaces.change(&run.namespace_id, |space| space.outdate(run));
-    }
-
-    fn put(&mut self, key: &[u8], run: Run, row: RecentRow, noted: u64) {
-        let before = self.spaces.change(&run.namespace_id, |space| {
-            // The key may be part of something larger, which must not be kept for its sake.
-            let before = space.head.insert(Bytes::copy_from_slice(key), Recent { row: Arc::new(row), noted });
-            if before.is_none() {
-                space.outdate(&run);
-            }
-            before
-        });
-        self.noted.hold(noted);
-        if let Some(before) = before {
-            self.noted.release(before.noted);
-        }
-        self.demand.note_row();
-    }
-
-    fn leave_head(&mut self, namespace_id: &str, key: &[u8]) {
-        if let Some(recent) = self.spaces.change(namespace_id, |space| space.head.remove(key)) {
-            self.noted.release(recent.noted);
-        }
-    }
-}
-
-/// A replica is whole cells, for which two bytes of each row are enough.
-fn outdate_range(space: &mut Space, inner: &Inner, start: &[u8], end: &[u8]) -> Result<(), ShelfError> {
-    for part in space.parts.change_each() {
-        let stored = Arc::clone(&part.stored);
-        if let [Ok(start), Ok(end)] = [start, end].map(|cell| cell.try_into().map(u16::from_be_bytes)) {
-            let segment = inner.shelf.read(&stored, |name, is_of_numbers| name == CELL && is_of_numbers)?;
-            let cells = segment.numbers.get(CELL).ok_or(ShelfError::Damaged("a column"))?;
-            let is_gone = |row: &usize| cells.get(*row).is_some_and(|cell| (start.into()..end.into()).contains(&cell));
-            (0..segment.rows).filter(is_gone).for_each(|row| part.outdate(row));
-            continue;
-        }
-        let segment = inner.shelf.read(&stored, |name, _| [WORKFLOW_ID, RUN_ID].contains(&name))?;
-        for row in 0..segment.rows {
-            let namespace_id = stored.namespace_id().to_owned();
-            let run = Run { namespace_id, workflow_id: segment.workflow_id(row), run_id: segment.run_id(row) };
-            if (start..end).contains(&&inner.rows.key(&run)[..]) {
-                part.outdate(row);
-            }
-        }
-    }
-    Ok(())
 }
 
 #[cfg(test)]

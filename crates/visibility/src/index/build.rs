@@ -14,8 +14,11 @@ use storage::{Batch, Op};
 use super::part::Part;
 use super::recent::RecentRow;
 use super::runs::RunName;
+use super::settle::Change;
 use super::shelf::{Shelf, ShelfError};
 use super::{Index, State, cell_of};
+
+const AWAKE: &str = "no segment rests while the index is built";
 
 /// How far it has come.
 pub(super) struct Building {
@@ -130,7 +133,7 @@ impl Index {
         for (stored, alive) in segments {
             state.next_segment = state.next_segment.max(stored.id + 1);
             let namespace_id = stored.namespace_id().to_owned();
-            state.spaces.change(&namespace_id, |space| space.parts.push(Part::new(stored, alive)));
+            state.spaces.change(&namespace_id, |space| space.parts.push(Part::kept(stored, alive)));
         }
         let result = self.catch_up(&mut state, &building, changes);
         if result.is_err() {
@@ -151,9 +154,9 @@ impl Index {
             state.outdate_range(&self.inner, start, end)?;
         }
         let recent: Vec<Bytes> = state.spaces.with_heads().flat_map(|(_, space)| space.head.keys().cloned()).collect();
-        for run in recent.iter().chain(&building.gone).filter_map(|key| rows.run(key)) {
-            state.outdate(&run);
-        }
+        state
+            .unsettled
+            .extend(recent.iter().chain(&building.gone).filter_map(|key| rows.run(key)).map(Change::Outdated));
         for (number, key, row) in changes {
             state.noted.mention(number);
             let Some(run) = rows.run(&key) else { continue };
@@ -161,7 +164,7 @@ impl Index {
             if !space.is_some_and(|space| space.head.contains_key(&key)) && !building.is_gone(&key) {
                 let change =
                     row.map_or_else(|| Op::Delete { key: key.clone() }, |value| Op::Put { key: key.clone(), value });
-                state.take(&self.inner, number, &change);
+                state.unsettled.push_back(Change::Written(number, change));
             }
         }
         Ok(())
@@ -180,10 +183,11 @@ impl Index {
         }
         for (run, info) in page.rows {
             let key = rows.key(&run);
-            let name = RunName::of(&run.workflow_id, &run.run_id);
-            let is_known = state.spaces.get(&run.namespace_id).is_some_and(|space| space.holds(&key, name));
+            let name = RunName::from(&run);
+            let is_known =
+                state.spaces.get(&run.namespace_id).is_some_and(|space| space.holds(&key, name).expect(AWAKE));
             if !is_known && !building.is_gone(&key) {
-                state.put(&key, run, RecentRow::decoded(info), number);
+                state.put(&key, &run, RecentRow::decoded(info), number).expect(AWAKE);
             }
             building.rows += 1;
         }

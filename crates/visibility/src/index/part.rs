@@ -1,13 +1,21 @@
 //! A segment, and which of its rows are not out of date.
+//!
+//! To find a run in a segment takes 12 bytes of memory for each of its rows, a hundred times what all else does. But most
+//! segments have only runs that ended long ago and are kept for long. So one *rests* when no run of its time has changed for a
+//! while: where its runs are is then only in the store. See `docs/rfd/0049-resting-segments.md`.
 
 use std::sync::Arc;
 
-use super::runs::RunName;
+use super::runs::{RunName, Runs};
 use super::shelf::{Shelf, Stored};
 use super::zones::Zones;
 use crate::filter::Filter;
 use crate::marks::Marks;
 use crate::turn::Turn;
+
+/// Whole rounds without a change after which a new segment rests. Twice as many each time that it was woken, up to the other.
+const PATIENCE_MIN: u8 = 1;
+const PATIENCE_MAX: u8 = 128;
 
 /// See the module.
 #[derive(Clone, Debug)]
@@ -18,16 +26,46 @@ pub(super) struct Part {
     dead: usize,
     /// Some of them went out of date since that was written down.
     pub(super) is_changed: bool,
+    /// None: it rests.
+    runs: Option<Arc<Runs>>,
+    /// That have begun since it was asked for a run.
+    quiet_rounds: u8,
+    patience: u8,
 }
 
+/// This one has to be woken first.
+#[derive(Debug)]
+pub(super) struct Resting(pub(super) Arc<Stored>);
+
 impl Part {
-    /// None of `alive`: all rows are.
-    pub(super) fn new(stored: Stored, alive: Option<Vec<u64>>) -> Self {
+    /// Of one that was just written.
+    pub(super) fn new((stored, runs): (Stored, Runs)) -> Self {
+        Self { runs: Some(Arc::new(runs)), ..Self::kept(stored, None) }
+    }
+
+    /// It rests. None of `alive`: all rows are.
+    pub(super) fn kept(stored: Stored, alive: Option<Vec<u64>>) -> Self {
         let rows = stored.rows();
         let all = Marks::all(rows).into_words();
         let alive = alive.filter(|alive| alive.len() == all.len()).unwrap_or(all);
         let dead = rows - alive.iter().map(|word| word.count_ones() as usize).sum::<usize>().min(rows);
-        Self { stored: Arc::new(stored), alive: Arc::new(alive), dead, is_changed: false }
+        let (stored, alive) = (Arc::new(stored), Arc::new(alive));
+        Self { stored, alive, dead, is_changed: false, runs: None, quiet_rounds: 0, patience: PATIENCE_MIN }
+    }
+
+    pub(super) fn is_resting(&self) -> bool {
+        self.runs.is_none()
+    }
+
+    pub(super) fn wake(&mut self, runs: Runs) {
+        (self.runs, self.quiet_rounds) = (Some(Arc::new(runs)), 0);
+        self.patience = self.patience.saturating_mul(2).min(PATIENCE_MAX);
+    }
+
+    /// A round begins.
+    pub(super) fn rest_if_quiet(&mut self) {
+        self.quiet_rounds = self.quiet_rounds.saturating_add(1);
+        self.runs.take_if(|_| self.quiet_rounds > self.patience);
     }
 
     pub(super) fn rows_alive(&self) -> usize {
@@ -53,13 +91,20 @@ impl Part {
     }
 
     /// The same, by the name of a run. Says whether it was alive here.
-    pub(super) fn outdate_run(&mut self, name: RunName) -> bool {
-        let row = self.stored.runs.find(name).filter(|row| self.is_alive(*row));
-        row.map(|row| self.outdate(row)).is_some()
+    pub(super) fn outdate_run(&mut self, name: RunName) -> Result<bool, Resting> {
+        if self.stored.spans(name.minute()) {
+            self.quiet_rounds = 0;
+        }
+        Ok(self.row_of(name)?.map(|row| self.outdate(row)).is_some())
     }
 
-    pub(super) fn has_run(&self, name: RunName) -> bool {
-        self.stored.runs.find(name).is_some_and(|row| self.is_alive(row))
+    /// None: the run is not alive here.
+    pub(super) fn row_of(&self, name: RunName) -> Result<Option<usize>, Resting> {
+        if !self.stored.spans(name.minute()) {
+            return Ok(None);
+        }
+        let runs = self.runs.as_ref().ok_or_else(|| Resting(Arc::clone(&self.stored)))?;
+        Ok(runs.find(name).filter(|row| self.is_alive(*row)))
     }
 
     /// False: by its zones and its Bloom filter no row that is alive matches.

@@ -2,7 +2,7 @@
 //! to find the one that holds it, if any. Runs that change at the same time were mostly started within the same few
 //! minutes, whether they are new or are being removed: so it is remembered which segments span those.
 
-use super::part::Part;
+use super::part::{Part, Resting};
 use super::runs::{Minute, RunName};
 
 /// So few are asked one by one.
@@ -39,6 +39,14 @@ impl Parts {
         }
     }
 
+    pub(super) fn resting(&mut self, id: u64) -> Option<&mut Part> {
+        self.all.iter_mut().find(|part| part.stored.id == id && part.is_resting())
+    }
+
+    pub(super) fn rest_if_quiet(&mut self) {
+        self.all.iter_mut().for_each(Part::rest_if_quiet);
+    }
+
     pub(super) fn push(&mut self, part: Part) {
         self.rearrange().push(part);
     }
@@ -57,15 +65,18 @@ impl Parts {
     }
 
     /// What they say of the run is so no more.
-    pub(super) fn outdate(&mut self, name: RunName) {
+    pub(super) fn outdate(&mut self, name: RunName) -> Result<(), Resting> {
         if self.all.len() <= FEW {
-            self.all.iter_mut().for_each(|part| self.is_changed |= part.outdate_run(name));
-            return;
+            for part in &mut self.all {
+                self.is_changed |= part.outdate_run(name)?;
+            }
+            return Ok(());
         }
         self.look_for(name.minute());
         for at in self.spans.last().into_iter().flat_map(|(_, places)| places) {
-            self.is_changed |= self.all[*at].outdate_run(name);
+            self.is_changed |= self.all[*at].outdate_run(name)?;
         }
+        Ok(())
     }
 
     /// Makes it the last of the spans.
@@ -76,7 +87,7 @@ impl Parts {
         if self.spans.len() >= SPANS_MAX {
             self.spans.remove(0);
         }
-        let places = self.all.iter().enumerate().filter(|(_, part)| part.stored.runs.spans(minute));
+        let places = self.all.iter().enumerate().filter(|(_, part)| part.stored.spans(minute));
         self.spans.push((minute, places.map(|(at, _)| at).collect()));
     }
 }
@@ -106,13 +117,13 @@ mod tests {
             Cow::Owned(Document { info: WorkflowExecutionInfo { execution, ..Default::default() } })
         });
         let stored = Shelf::new(Arc::new(MemoryKv::new()), 0, 0).put(id, "n", &Segment::of("n", documents)).unwrap();
-        (Part::new(stored, None), run_ids.iter().map(|run_id| RunName::of("w", run_id)).collect())
+        (Part::new(stored), run_ids.iter().map(|run_id| RunName::of("w", run_id)).collect())
     }
 
     #[test]
     fn a_run_is_looked_for_in_the_segments_of_its_time_and_found_whatever_came_and_went() {
         let (entropy, mut parts, mut names) = (SeededEntropy::new(1), Parts::default(), Vec::new());
-        let alive = |parts: &Parts, name| parts.all.iter().filter(|part| part.has_run(name)).count();
+        let alive = |parts: &Parts, name| parts.all.iter().filter(|part| part.row_of(name).unwrap().is_some()).count();
         for id in 0..300 {
             let (part, own) = part(id, &[id, id, id + 1, id + 2]);
             parts.push(part);
@@ -127,12 +138,12 @@ mod tests {
                 let name = names[names.len().saturating_sub(1 + back)];
                 let was_alive = alive(&parts, name) > 0;
                 parts.take_is_changed();
-                parts.outdate(name);
+                parts.outdate(name).unwrap();
                 assert_eq!((alive(&parts, name), parts.take_is_changed()), (0, was_alive));
             }
         }
         for name in names {
-            parts.outdate(name);
+            parts.outdate(name).unwrap();
             assert!(alive(&parts, name) == 0 && parts.spans.len() <= SPANS_MAX);
             assert!(parts.spans.last().unwrap().1.len() <= 3, "of {}", parts.all.len());
         }

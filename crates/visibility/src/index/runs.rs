@@ -3,13 +3,12 @@
 //! Of a run that has changed nearly all segments have nothing to say. Run ids begin with the time, so
 //! that most can tell from the least and the greatest of theirs.
 
-use std::sync::Arc;
-
 use api::internal::IndexRunIds;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::packed::Packed;
 use super::segment::first_row;
+use crate::rows::Run;
 
 /// Of the beginnings of a segment's hashes, for each row. One in so many is found in vain.
 const BEGINNINGS_PER_ROW: usize = 16;
@@ -35,17 +34,27 @@ impl RunName {
     }
 }
 
+impl From<&Run> for RunName {
+    fn from(run: &Run) -> Self {
+        Self::of(&run.workflow_id, &run.run_id)
+    }
+}
+
+/// The least and the greatest minute of these.
+pub(super) fn span_of(names: &[RunName]) -> Option<IndexRunIds> {
+    let minutes = names.iter().map(|name| name.minute);
+    minutes.clone().min().zip(minutes.max()).map(|(least, greatest)| IndexRunIds { least, greatest })
+}
+
 /// See the module.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(super) struct Runs {
     /// Of each run, in order.
     pub(super) hashes: Packed,
     /// Where it is.
     pub(super) rows: Packed,
-    /// None: any may be among them.
-    pub(super) ids: Option<IndexRunIds>,
     /// Which beginnings of hashes there are, a bit each.
-    beginnings: Arc<[u64]>,
+    beginnings: Box<[u64]>,
 }
 
 impl Runs {
@@ -54,28 +63,22 @@ impl Runs {
         let mut runs: Vec<(u64, u64)> = names.iter().map(|name| name.hash).zip(0..).collect();
         runs.sort_unstable();
         let (hashes, rows): (Vec<u64>, Vec<u64>) = runs.into_iter().unzip();
-        let ids = names.iter().map(|name| name.minute);
-        let ids = ids.clone().min().zip(ids.max()).map(|(least, greatest)| IndexRunIds { least, greatest });
-        Self::new(Packed::of(&hashes), Packed::of(&rows), ids)
+        Self::new(Packed::of(&hashes), Packed::of(&rows))
     }
 
-    pub(super) fn new(hashes: Packed, rows: Packed, ids: Option<IndexRunIds>) -> Self {
+    pub(super) fn new(hashes: Packed, rows: Packed) -> Self {
         let words = (hashes.rows() * BEGINNINGS_PER_ROW / 64).next_power_of_two();
         let mut beginnings = vec![0; words];
         for hash in (0..hashes.rows()).map(|row| hashes.get(row)) {
             let (word, bit) = beginning_of(hash, words);
             beginnings[word] |= bit;
         }
-        Self { hashes, rows, ids, beginnings: beginnings.into() }
-    }
-
-    pub(super) fn spans(&self, minute: Minute) -> bool {
-        self.ids.is_none_or(|ids| (ids.least..=ids.greatest).contains(&minute))
+        Self { hashes, rows, beginnings: beginnings.into() }
     }
 
     fn may_hold(&self, name: RunName) -> bool {
         let (word, bit) = beginning_of(name.hash, self.beginnings.len());
-        self.spans(name.minute) && self.beginnings[word] & bit != 0
+        self.beginnings[word] & bit != 0
     }
 
     /// The row of a run. That two runs have one hash is less likely than that the disk lies.
@@ -124,19 +127,11 @@ mod tests {
         for rows in [0, 1, 3, 4, 5, 1000, ROWS_MAX] {
             let own = names("w", 1, rows);
             let runs = Runs::of(&own);
-            let of_older_version = Runs::new(runs.hashes.clone(), runs.rows.clone(), None);
-            for runs in [runs, of_older_version] {
+            let read_again = Runs::new(runs.hashes.clone(), runs.rows.clone());
+            for runs in [runs, read_again] {
                 assert!(own.iter().enumerate().all(|(row, name)| runs.find(*name) == Some(row)));
                 assert!(names("another", 1, 1000).into_iter().all(|name| runs.find(name).is_none()));
             }
-        }
-    }
-
-    #[test]
-    fn it_is_not_searched_for_runs_of_another_time() {
-        let runs = Runs::of(&names("w", 2, 1000));
-        for hour in [1, 3] {
-            assert!(!names("w", hour, 1000).into_iter().any(|name| runs.may_hold(name)));
         }
     }
 }

@@ -21,7 +21,8 @@ use storage::{Batch, Kv, KvError, Op, Scan};
 use super::bloom::{self, Key};
 use super::cache::{Cache, Column, Place, cache};
 use super::numbers::Numbers;
-use super::runs::{RunName, Runs};
+use super::packed::Packed;
+use super::runs::{Minute, RunName, Runs, span_of};
 use super::segment::{Extent, Segment};
 use super::texts::Texts;
 use super::zones::{self, Zones};
@@ -84,7 +85,6 @@ pub(super) struct Stored {
     /// Without its columns.
     record: IndexSegment,
     columns: Layout,
-    pub(super) runs: Runs,
     /// Known from its zones, or once a list has read its times.
     pub(super) extent: OnceLock<Extent>,
 }
@@ -96,6 +96,11 @@ impl Stored {
 
     pub(super) fn size_bytes(&self) -> u64 {
         self.record.size_bytes
+    }
+
+    /// False: it has no run of that time. Those of older versions do not say.
+    pub(super) fn spans(&self, minute: Minute) -> bool {
+        self.record.run_ids.is_none_or(|ids| (ids.least..=ids.greatest).contains(&minute))
     }
 
     pub(super) fn zones(&self) -> Zones<'_> {
@@ -129,7 +134,7 @@ impl Shelf {
         Self { kv, zoned_rows_min, cache: cache(cache_bytes_max, CACHED_BYTES_USUAL), layouts: Mutex::default() }
     }
 
-    fn stored(&self, id: u64, mut record: IndexSegment, runs: Runs) -> Stored {
+    fn stored(&self, id: u64, mut record: IndexSegment) -> Stored {
         let columns = std::mem::take(&mut record.columns);
         let mut layouts = self.layouts.lock().unwrap_or_else(PoisonError::into_inner);
         let known = layouts.iter().position(|layout| **layout == columns).and_then(|at| layouts.remove(at));
@@ -137,14 +142,15 @@ impl Shelf {
         layouts.push_front(Arc::clone(&columns));
         layouts.truncate(LAYOUTS_MAX);
         let extent = zones::extent(&record.zones).map_or_else(OnceLock::new, OnceLock::from);
-        Stored { id, record, columns, runs, extent }
+        Stored { id, record, columns, extent }
     }
 
     /// Writes a segment, which is not one of the index before its record is: see
     /// [`Shelf::place`].
-    pub(super) fn put(&self, id: u64, namespace_id: &str, segment: &Segment) -> Result<Stored, ShelfError> {
+    pub(super) fn put(&self, id: u64, namespace_id: &str, segment: &Segment) -> Result<(Stored, Runs), ShelfError> {
         let names = (0..segment.rows).map(|row| RunName::of(&segment.workflow_id(row), &segment.run_id(row)));
-        let runs = Runs::of(&names.collect::<Vec<_>>());
+        let names: Vec<RunName> = names.collect();
+        let runs = Runs::of(&names);
         let numbers = segment.numbers.iter().map(|(name, column)| (name.as_str(), true, column.encode()));
         let texts = segment.texts.iter().map(|(name, column)| (name.as_str(), false, column.encode()));
         let places =
@@ -177,8 +183,8 @@ impl Shelf {
             columns.push(IndexColumnName { name: RUNS.to_owned(), numbers: true, pieces, is_bloom: true });
         }
         let namespace_id = namespace_id.to_owned();
-        let record = IndexSegment { namespace_id, rows, columns, size_bytes, run_ids: runs.ids, zones };
-        Ok(self.stored(id, record, runs))
+        let record = IndexSegment { namespace_id, rows, columns, size_bytes, run_ids: span_of(&names), zones };
+        Ok((self.stored(id, record), runs))
     }
 
     /// The segment is one of the index from now on.
@@ -274,6 +280,15 @@ impl Shelf {
         IndexColumn::decode(bytes).map_err(|_| ShelfError::Damaged("a column"))
     }
 
+    /// Not through the cache: who asks keeps them for as long as they are needed.
+    pub(super) fn runs(&self, stored: &Stored) -> Result<Runs, ShelfError> {
+        let index = stored.columns.iter().position(|column| column.name == RUNS);
+        let index = index.ok_or(ShelfError::Damaged("a segment"))?;
+        let places = self.stored_column(stored.id, index, stored.columns[index].pieces)?;
+        let runs = Packed::decode(places.ends).zip(Packed::decode(places.codes));
+        runs.map(|(hashes, rows)| Runs::new(hashes, rows)).ok_or(ShelfError::Damaged("a column"))
+    }
+
     /// All segments of the index, each with what of it is not out of date. None: it was never
     /// complete, or was written in another form.
     pub(super) fn segments(&self) -> Result<Option<Vec<Kept>>, ShelfError> {
@@ -285,17 +300,11 @@ impl Shelf {
             let id = number_of(&key_of_segment);
             // From a slice: its zones are to keep no part of a block.
             let record = IndexSegment::decode(&record[..]).map_err(|_| ShelfError::Damaged("a segment"))?;
-            let index = record.columns.iter().position(|column| column.name == RUNS);
-            let index = index.ok_or(ShelfError::Damaged("a segment"))?;
-            let places = self.stored_column(id, index, record.columns[index].pieces)?;
-            let runs = super::packed::Packed::decode(places.codes).zip(super::packed::Packed::decode(places.ends));
-            let (rows, hashes) = runs.ok_or(ShelfError::Damaged("a column"))?;
             let alive = self.kv.get(&key(ALIVE, id))?.map(|alive| {
                 let (words, _) = alive.as_chunks::<8>();
                 words.iter().map(|word| u64::from_le_bytes(*word)).collect()
             });
-            let runs = Runs::new(hashes, rows, record.run_ids);
-            segments.push((self.stored(id, record, runs), alive));
+            segments.push((self.stored(id, record), alive));
         }
         Ok(Some(segments))
     }

@@ -6,11 +6,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::part::Part;
+use super::part::{Part, Resting};
 use super::parts::Parts;
 use super::recent::RecentRow;
 use super::runs::RunName;
-use crate::rows::Run;
 
 /// By the id of their namespace. None is empty.
 #[derive(Default)]
@@ -73,6 +72,11 @@ impl Spaces {
         ids.iter().try_for_each(|id| self.change(id, &mut change))
     }
 
+    /// Looks at all segments, so that it is not for each step.
+    pub(super) fn rest_if_quiet(&mut self) {
+        self.all.values_mut().for_each(|space| space.parts.rest_if_quiet());
+    }
+
     pub(super) fn clear_parts(&mut self) {
         self.all.retain(|_, space| {
             space.parts = Parts::default();
@@ -120,12 +124,8 @@ impl Spaces {
 }
 
 impl Space {
-    /// What the segments say of the run is so no more.
-    pub(super) fn outdate(&mut self, run: &Run) {
-        self.parts.outdate(RunName::of(&run.workflow_id, &run.run_id));
-    }
-
-    pub(super) fn holds(&self, key: &[u8], name: RunName) -> bool {
-        self.head.contains_key(key) || self.parts.as_slice().iter().any(|part| part.has_run(name))
+    pub(super) fn holds(&self, key: &[u8], name: RunName) -> Result<bool, Resting> {
+        let mut found = self.parts.as_slice().iter().filter_map(|part| part.row_of(name).transpose());
+        Ok(self.head.contains_key(key) || found.next().transpose()?.is_some())
     }
 }

@@ -2,6 +2,7 @@
 //! index. Both get the same requests and must give the same bytes.
 
 mod narrow;
+mod rest;
 mod room;
 mod tally;
 mod zones;
@@ -12,6 +13,7 @@ use std::time::Duration;
 use api::internal::visibility_request::Ask;
 use api::internal::{Cells, CountExecutions, ListExecutions, VisibilityRequest, VisibilityResponse};
 use base::{AttributeType, Entropy, SeededEntropy, cell_of};
+use bytes::Bytes;
 use cluster::VisibilityService;
 use proptest::prelude::*;
 use prost::Message;
@@ -23,8 +25,9 @@ use temporalio_protos::temporal::api::workflowservice::v1::{
 };
 use tokio::time::Instant;
 
+use super::recent::RecentRow;
 use super::*;
-use crate::rows::RowsPage;
+use crate::rows::{RowsPage, Run};
 use crate::service::Service;
 
 /// Rows under keys of the same kind as history's: `cell | namespace | workflow id | run id`.
@@ -364,7 +367,12 @@ async fn check(seed: u64) {
         }
         let kv = IndexedKv::new(Arc::clone(&memory) as _, index.clone());
         let indexed = Service::new(Arc::clone(&rows), index.clone(), None);
+        if dice.below(3) == 0 && index.progress().is_none() {
+            (0..dice.below(9)).for_each(|_| index.locked().spaces.rest_if_quiet());
+        }
         write(&dice, &kv, &*rows);
+        // A query that was given up when it found a segment at rest.
+        drop(index.try_settled());
         for _ in 0..dice.below(24) {
             index.step(&mut retired).expect("memory gives it");
         }
@@ -382,6 +390,10 @@ async fn check(seed: u64) {
     let columns = memory.scan(&Scan::prefix(vec![0xF2, 4], 1 << 20)).expect("memory gives it");
     let kept: usize = columns.iter().map(|(_, piece)| piece.len()).sum();
     assert_eq!(index.size_bytes(), kept as u64, "and nothing else is kept");
+}
+
+async fn view(index: &Index) -> View {
+    index.view("one", &mut Turn::new()).await.expect("it is complete")
 }
 
 /// A complete index with heads of four rows.
@@ -481,7 +493,7 @@ async fn after_a_list_a_row_is_decoded_at_each_look_that_finds_it_changed() {
 async fn a_large_head_is_looked_at_in_pieces() {
     let small = Small::with_heads(HEAD_ROWS);
     (0..2500).for_each(|number| small.put(number, true));
-    assert_eq!(small.index.view("one").expect("it is complete").pieces(), 3);
+    assert_eq!(view(&small.index).await.pieces(), 3);
     assert_eq!(small.count().await, 2500);
 }
 

@@ -18,6 +18,8 @@ use super::{Index, Space, State};
 
 /// Between two looks at what there is to do.
 const INTERVAL: Duration = Duration::from_millis(200);
+/// A round for segments that may [rest](super::part) has so many: half a minute, and longer if there is other work.
+pub(super) const ROUND_LOOKS: u32 = 150;
 /// After a failed read.
 const PAUSE: Duration = Duration::from_secs(1);
 /// How often the log tells how far the index is.
@@ -77,8 +79,18 @@ impl Index {
         let has_worked = self.seal()? || self.merge(retired)? || self.tidy()? || self.build()?;
         if !has_worked {
             self.decode_heads();
+            self.count_look();
         }
         Ok(has_worked)
+    }
+
+    /// Only where the index is complete: building it asks all segments for all runs.
+    fn count_look(&self) {
+        let mut state = self.locked();
+        state.looks = (state.looks + 1) % ROUND_LOOKS;
+        if state.looks == 0 && state.building.is_none() {
+            state.spaces.rest_if_quiet();
+        }
     }
 
     /// So that a list does not have to. A pause follows.
@@ -113,10 +125,9 @@ impl Index {
         };
         let rows = &*self.inner.rows;
         let documents = head.iter().filter_map(|(_, row)| row.document_once(rows));
-        let stored = self.inner.shelf.put(id, &namespace_id, &Segment::of(&namespace_id, documents))?;
+        let mut part = Part::new(self.inner.shelf.put(id, &namespace_id, &Segment::of(&namespace_id, documents))?);
         let mut batch = Batch::default();
-        Shelf::place(&mut batch, &stored);
-        let mut part = Part::new(stored, None);
+        Shelf::place(&mut batch, &part.stored);
         let mut state = self.locked();
         for (key, sealed) in head {
             let space = state.spaces.get(&namespace_id);
@@ -124,7 +135,7 @@ impl Index {
             if now.is_some_and(|now| Arc::ptr_eq(&now.row, &sealed)) {
                 state.leave_head(&namespace_id, &key);
             } else if let Some(run) = rows.run(&key) {
-                part.outdate_run(RunName::of(&run.workflow_id, &run.run_id));
+                part.outdate_run(RunName::from(&run)).expect("a new segment is awake");
             }
         }
         state.spaces.change(&namespace_id, |space| space.parts.push(part));
@@ -144,8 +155,7 @@ impl Index {
         let segments = old.iter().map(|part| self.inner.shelf.read(&part.stored, |_, _| true));
         let segments: Vec<Segment> = segments.collect::<Result<_, _>>()?;
         let (merged, origins) = Segment::merged(&segments, |segment, row| old[segment].is_alive(row));
-        let stored = self.inner.shelf.put(id, &namespace_id, &merged)?;
-        let mut part = Part::new(stored, None);
+        let mut part = Part::new(self.inner.shelf.put(id, &namespace_id, &merged)?);
         let mut batch = Batch::default();
         let mut state = self.locked();
         let is_old = |part: &mut Part| old.iter().any(|old| Arc::ptr_eq(&old.stored, &part.stored));
@@ -193,6 +203,10 @@ impl State {
     /// are not needed from now on.
     pub(super) fn write_down(&mut self, batch: &mut Batch) {
         self.spaces.write_down(|part| Shelf::put_alive(batch, part.stored.id, &part.alive));
+        if !self.unsettled.is_empty() {
+            // Any of them may have more.
+            return;
+        }
         self.has_noted_range = false;
         self.noted.take_spent().into_iter().for_each(|number| Shelf::forget_changes(batch, number));
     }

@@ -6,7 +6,6 @@ use super::zones::found;
 use super::*;
 use crate::list::Counts;
 use crate::query::Query;
-use crate::turn::Turn;
 
 fn remove(aged: &Aged, workflow_id: &str) {
     let run = Run { namespace_id: "one".to_owned(), workflow_id: workflow_id.to_owned(), run_id: "r".to_owned() };
@@ -27,18 +26,17 @@ const ALL: CellRange = CellRange { start: 0, end: CELLS };
 #[tokio::test]
 async fn a_count_reads_again_only_what_has_changed() {
     let aged = Aged::new();
-    let view = || aged.index.view("one").expect("it is complete");
     let text = "StartTime > 1000000000000 GROUP BY ExecutionStatus";
-    assert_eq!(count(&view(), text, ALL).await.expect("a count"), (30, 1));
+    assert_eq!(count(&view(&aged.index).await, text, ALL).await.expect("a count"), (30, 1));
     aged.lose(1..10);
     remove(&aged, "1");
-    assert_eq!(count(&view(), text, ALL).await.expect("a count"), (29, 1));
+    assert_eq!(count(&view(&aged.index).await, text, ALL).await.expect("a count"), (29, 1));
     for (other, cells) in [
         (text, CellRange { start: 1, ..ALL }),
         ("StartTime > 1000000000000", ALL),
         ("StartTime > 1000000000001 GROUP BY ExecutionStatus", ALL),
     ] {
-        assert!(count(&view(), other, cells).await.is_err(), "{other}");
+        assert!(count(&view(&aged.index).await, other, cells).await.is_err(), "{other}");
     }
 }
 
@@ -46,9 +44,9 @@ async fn a_count_reads_again_only_what_has_changed() {
 async fn a_count_that_began_earlier_sees_what_was_there_then() {
     let small = Small::with_heads(8);
     (0..8).for_each(|number| small.put(number, true));
-    let before = small.index.view("one").expect("it is complete");
+    let before = view(&small.index).await;
     small.put(3, false);
-    let after = small.index.view("one").expect("it is complete");
+    let after = view(&small.index).await;
     for (text, were) in [("RunId = '3'", 1), ("RunId < '5'", 5)] {
         for _ in 0..2 {
             assert_eq!(count(&after, text, ALL).await.expect(text).0, were - 1);

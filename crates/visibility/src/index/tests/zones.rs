@@ -20,7 +20,7 @@ struct Kept {
 fn part(documents: &[Document]) -> (Kept, Segment) {
     let segment = Segment::of("one", documents.iter().map(Cow::Borrowed));
     let shelf = Shelf::new(Arc::new(MemoryKv::new()), 8 << 10, 0);
-    let part = Part::new(shelf.put(1, "one", &segment).expect("memory takes it"), None);
+    let part = Part::new(shelf.put(1, "one", &segment).expect("memory takes it"));
     (Kept { shelf, part }, segment)
 }
 
@@ -176,6 +176,7 @@ async fn the_first_queries_after_a_start_read_no_segment_that_has_nothing_for_th
     let rows = Aged::new().rows;
     let aged = Aged { index: Aged::open(&rows), rows };
     aged.write(|_| {});
+    drop(aged.index.settled());
     aged.lose(0..5);
     let service = Service::new(Arc::clone(&aged.rows) as _, aged.index.clone(), None);
     aged.page("", Bytes::new()).await;
