@@ -23,6 +23,7 @@ mod shelf;
 mod zones;
 
 mod named;
+mod names;
 mod narrow;
 mod noted;
 mod part;
@@ -58,7 +59,7 @@ use self::noted::Noted;
 use self::part::Resting;
 use self::segment::ROWS_MAX;
 use self::settle::Change;
-use self::shelf::Shelf;
+use self::shelf::{Shelf, Sizes};
 use self::spaces::{Space, Spaces};
 use self::tally::Tallies;
 use crate::rows::Rows;
@@ -125,7 +126,9 @@ impl Index {
         cache_bytes_max: usize,
     ) -> Result<Self, Error> {
         assert!(head_rows <= ROWS_MAX / 2, "a head becomes one segment");
-        let shelf = Shelf::new(kv, cache_bytes_max, head_rows / 4);
+        // A piece is as large as a block of the store. Tests have smaller heads, and so meet both in small segments.
+        let shelf =
+            Shelf::new(kv, cache_bytes_max, Sizes { zoned_rows_min: head_rows / 4, piece_bytes: 8 * head_rows });
         let number = shelf.next_number()?;
         let inbox = Mutex::new(Inbox { changes: Vec::new(), number });
         let state = Mutex::new(State { building: Some(Building::new(number)), ..State::default() });

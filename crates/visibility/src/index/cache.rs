@@ -13,14 +13,14 @@ const ENTRY_BYTES: usize = 512;
 pub(super) type Cache<K, V> = quick_cache::sync::Cache<K, V, BySize>;
 
 /// Segment, which of its columns, and which piece of that if they are used one by one.
-pub(super) type Place = (u64, usize, u32);
+pub(super) type Place = (u64, usize, Option<u32>);
 
 #[derive(Clone)]
 pub(super) enum Column {
     Numbers(Numbers),
     Texts(Texts),
-    /// One piece of it.
-    Bloom(Bytes),
+    /// As it is stored.
+    Piece(Bytes),
 }
 
 /// Says what it takes in a cache.
@@ -42,7 +42,7 @@ impl Size for Column {
         let values = match self {
             Self::Numbers(numbers) => numbers.packed.size(),
             Self::Texts(texts) => texts.size(),
-            Self::Bloom(piece) => piece.len(),
+            Self::Piece(piece) => piece.len(),
         };
         values + ENTRY_BYTES
     }

@@ -105,7 +105,7 @@ mod tests {
     use super::*;
     use crate::document::Document;
     use crate::index::segment::Segment;
-    use crate::index::shelf::Shelf;
+    use crate::index::shelf::{Shelf, Sizes};
 
     /// With a run of each of these hours.
     fn part(id: u64, hours: &[u64]) -> (Part, Vec<RunName>) {
@@ -116,7 +116,9 @@ mod tests {
             let execution = Some(WorkflowExecution { workflow_id: "w".to_owned(), run_id: run_id.clone() });
             Cow::Owned(Document { info: WorkflowExecutionInfo { execution, ..Default::default() } })
         });
-        let stored = Shelf::new(Arc::new(MemoryKv::new()), 0, 0).put(id, "n", &Segment::of("n", documents)).unwrap();
+        let stored = Shelf::new(Arc::new(MemoryKv::new()), 0, Sizes { zoned_rows_min: 0, piece_bytes: 1000 })
+            .put(id, "n", &Segment::of("n", documents))
+            .unwrap();
         (Part::new(stored), run_ids.iter().map(|run_id| RunName::of("w", run_id)).collect())
     }
 

@@ -161,7 +161,7 @@ impl Segment {
         self.text(WORKFLOW_ID, row)
     }
 
-    fn text(&self, name: &str, row: usize) -> String {
+    pub(super) fn text(&self, name: &str, row: usize) -> String {
         let entry = self.texts.get(name).and_then(|texts| texts.get(row));
         entry.and_then(texts::text_of).unwrap_or_default().into_owned()
     }
@@ -189,7 +189,7 @@ impl Segment {
 }
 
 /// Of rows that are in order, the first one that is so; the end without one.
-pub(super) fn first_row(rows: Range<usize>, is_so: impl Fn(usize) -> bool) -> usize {
+pub(super) fn first_row(rows: Range<usize>, mut is_so: impl FnMut(usize) -> bool) -> usize {
     let Range { mut start, mut end } = rows;
     while start < end {
         let middle = start + (end - start) / 2;

@@ -13,13 +13,14 @@
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-use api::internal::{IndexChanges, IndexColumn, IndexColumnName, IndexRange, IndexSegment};
+use api::internal::{IndexChanges, IndexColumn, IndexColumnName, IndexOffsets, IndexRange, IndexSegment};
 use bytes::{Bytes, BytesMut};
 use prost::Message;
 use storage::{Batch, Kv, KvError, Op, Scan};
 
 use super::bloom::{self, Key};
 use super::cache::{Cache, Column, Place, cache};
+use super::names::{self, NAMES};
 use super::numbers::Numbers;
 use super::packed::Packed;
 use super::runs::{Minute, RunName, Runs, span_of};
@@ -39,6 +40,8 @@ const VERSION: u8 = 1;
 
 /// Values of the store stay below this.
 const PIECE_BYTES: usize = 2 << 20;
+/// A column of names that would have fewer small ones is read whole.
+const PICKED_PIECES_MIN: usize = 8;
 /// Rows read at a time.
 const PAGE_ROWS: usize = 256;
 
@@ -68,11 +71,19 @@ impl From<ShelfError> for api::Error {
 /// See the module.
 pub(super) struct Shelf {
     kv: Arc<dyn Kv>,
-    /// A smaller segment gets no zones, which would take more memory than all else that is kept of it, and no Bloom filter.
-    zoned_rows_min: usize,
+    sizes: Sizes,
     cache: Cache<Place, Column>,
     /// Those of the last segments. Most have the same, and in a small one they would be most of its memory.
     layouts: Mutex<VecDeque<Layout>>,
+}
+
+/// Of what is written.
+#[derive(Clone, Copy)]
+pub(super) struct Sizes {
+    /// A smaller segment gets no zones, which would take more memory than all else that is kept of it, and no Bloom filter.
+    pub(super) zoned_rows_min: usize,
+    /// Of large columns of [names](super::names).
+    pub(super) piece_bytes: usize,
 }
 
 /// The columns of a segment.
@@ -103,6 +114,14 @@ impl Stored {
         self.record.run_ids.is_none_or(|ids| (ids.least..=ids.greatest).contains(&minute))
     }
 
+    /// None: that column is read whole.
+    pub(super) fn offsets(&self, name: &str) -> Option<&IndexOffsets> {
+        let is_it = |offsets: &&IndexOffsets| {
+            self.columns.get(offsets.column as usize).is_some_and(|column| column.name == name)
+        };
+        self.record.offsets.iter().find(is_it)
+    }
+
     pub(super) fn zones(&self) -> Zones<'_> {
         Zones { zones: &self.record.zones, columns: &self.columns, may_have: &|_| true }
     }
@@ -130,8 +149,8 @@ fn number_of(key: &[u8]) -> u64 {
 
 impl Shelf {
     /// Columns in memory take up to `cache_bytes_max`.
-    pub(super) fn new(kv: Arc<dyn Kv>, cache_bytes_max: usize, zoned_rows_min: usize) -> Self {
-        Self { kv, zoned_rows_min, cache: cache(cache_bytes_max, CACHED_BYTES_USUAL), layouts: Mutex::default() }
+    pub(super) fn new(kv: Arc<dyn Kv>, cache_bytes_max: usize, sizes: Sizes) -> Self {
+        Self { kv, sizes, cache: cache(cache_bytes_max, CACHED_BYTES_USUAL), layouts: Mutex::default() }
     }
 
     fn stored(&self, id: u64, mut record: IndexSegment) -> Stored {
@@ -151,40 +170,53 @@ impl Shelf {
         let names = (0..segment.rows).map(|row| RunName::of(&segment.workflow_id(row), &segment.run_id(row)));
         let names: Vec<RunName> = names.collect();
         let runs = Runs::of(&names);
+        let mut record = IndexSegment {
+            namespace_id: namespace_id.to_owned(),
+            rows: u32::try_from(segment.rows).expect("the rows of a segment"),
+            run_ids: span_of(&names),
+            ..IndexSegment::default()
+        };
         let numbers = segment.numbers.iter().map(|(name, column)| (name.as_str(), true, column.encode()));
         let texts = segment.texts.iter().map(|(name, column)| (name.as_str(), false, column.encode()));
         let places =
             IndexColumn { codes: Some(runs.rows.encode()), ends: Some(runs.hashes.encode()), ..IndexColumn::default() };
-        let (mut columns, mut size_bytes) = (Vec::new(), 0);
-        for (index, (name, is_numbers, column)) in numbers.chain(texts).chain([(RUNS, true, places)]).enumerate() {
-            let bytes = Bytes::from(column.encode_to_vec());
-            size_bytes += bytes.len() as u64;
-            let mut pieces = 0;
-            for start in (0..bytes.len()).step_by(PIECE_BYTES) {
-                let mut batch = Batch::default();
-                let piece = bytes.slice(start..(start + PIECE_BYTES).min(bytes.len()));
-                batch.put(piece_key(id, index, pieces), piece);
-                self.kv.write(batch)?;
-                pieces += 1;
-            }
-            columns.push(IndexColumnName { name: name.to_owned(), numbers: is_numbers, pieces, is_bloom: false });
+        for (name, numbers, column) in numbers.chain(texts).chain([(RUNS, true, places)]) {
+            let (bytes, small) = (Bytes::from(column.encode_to_vec()), self.sizes.piece_bytes);
+            let is_picked = NAMES.contains(&name) && bytes.len() > PICKED_PIECES_MIN * small;
+            record.offsets.extend(names::offsets(record.columns.len(), &column, small).filter(|_| is_picked));
+            let pieces = bytes.chunks(if is_picked { small } else { PIECE_BYTES }).map(|piece| bytes.slice_ref(piece));
+            self.add(
+                id,
+                &mut record,
+                IndexColumnName { name: name.to_owned(), numbers, ..Default::default() },
+                pieces,
+            )?;
         }
-        let rows = u32::try_from(segment.rows).expect("the rows of a segment");
-        let mut zones = Vec::new();
-        if segment.rows >= self.zoned_rows_min {
-            zones = zones::of(segment);
-            let (mut batch, mut pieces) = (Batch::default(), 0);
-            for piece in bloom::of(segment) {
-                size_bytes += piece.len() as u64;
-                batch.put(piece_key(id, columns.len(), pieces), piece);
-                pieces += 1;
-            }
-            self.kv.write(batch)?;
-            columns.push(IndexColumnName { name: RUNS.to_owned(), numbers: true, pieces, is_bloom: true });
+        if segment.rows >= self.sizes.zoned_rows_min {
+            record.zones = zones::of(segment);
+            let name = IndexColumnName { name: RUNS.to_owned(), numbers: true, is_bloom: true, pieces: 0 };
+            self.add(id, &mut record, name, bloom::of(segment))?;
         }
-        let namespace_id = namespace_id.to_owned();
-        let record = IndexSegment { namespace_id, rows, columns, size_bytes, run_ids: span_of(&names), zones };
         Ok((self.stored(id, record), runs))
+    }
+
+    /// One more column of a segment.
+    fn add(
+        &self,
+        id: u64,
+        record: &mut IndexSegment,
+        mut column: IndexColumnName,
+        pieces: impl IntoIterator<Item = Bytes>,
+    ) -> Result<(), ShelfError> {
+        for piece in pieces {
+            record.size_bytes += piece.len() as u64;
+            let mut batch = Batch::default();
+            batch.put(piece_key(id, record.columns.len(), column.pieces), piece);
+            self.kv.write(batch)?;
+            column.pieces += 1;
+        }
+        record.columns.push(column);
+        Ok(())
     }
 
     /// The segment is one of the index from now on.
@@ -211,9 +243,10 @@ impl Shelf {
     pub(super) fn remove(&self, segment: &Stored) -> Result<(), ShelfError> {
         let mut batch = Batch::default();
         for (index, column) in segment.columns.iter().enumerate() {
+            self.cache.remove(&(segment.id, index, None));
             for piece in 0..column.pieces {
                 batch.delete(piece_key(segment.id, index, piece));
-                self.cache.remove(&(segment.id, index, piece));
+                self.cache.remove(&(segment.id, index, Some(piece)));
             }
         }
         self.write(batch)
@@ -230,14 +263,14 @@ impl Shelf {
             match self.column(stored.id, index, name)? {
                 Column::Numbers(numbers) => drop(segment.numbers.insert(name.name.clone(), numbers)),
                 Column::Texts(texts) => drop(segment.texts.insert(name.name.clone(), texts)),
-                Column::Bloom(_) => return Err(ShelfError::Damaged("a segment")),
+                Column::Piece(_) => return Err(ShelfError::Damaged("a segment")),
             }
         }
         Ok(segment)
     }
 
     fn column(&self, segment: u64, index: usize, name: &IndexColumnName) -> Result<Column, ShelfError> {
-        if let Some(column) = self.cache.get(&(segment, index, 0)) {
+        if let Some(column) = self.cache.get(&(segment, index, None)) {
             return Ok(column);
         }
         let stored = self.stored_column(segment, index, name.pieces)?;
@@ -247,7 +280,7 @@ impl Shelf {
             Texts::decode(stored).map(Column::Texts)
         };
         let column = column.ok_or(ShelfError::Damaged("a column"))?;
-        self.cache.insert((segment, index, 0), column.clone());
+        self.cache.insert((segment, index, None), column.clone());
         Ok(column)
     }
 
@@ -256,14 +289,20 @@ impl Shelf {
         let Some(index) = stored.columns.iter().rposition(|column| column.is_bloom && column.pieces > 0) else {
             return true;
         };
-        let number = key.piece(stored.columns[index].pieces);
-        if let Some(Column::Bloom(piece)) = self.cache.get(&(stored.id, index, number)) {
-            return key.may_be_in(&piece);
+        let piece = self.piece(stored, index, key.piece(stored.columns[index].pieces));
+        piece.map_or(true, |piece| key.may_be_in(&piece))
+    }
+
+    /// Of a column whose pieces are used one by one.
+    pub(super) fn piece(&self, stored: &Stored, index: usize, number: u32) -> Result<Bytes, ShelfError> {
+        if let Some(Column::Piece(piece)) = self.cache.get(&(stored.id, index, Some(number))) {
+            return Ok(piece);
         }
-        let Ok(Some(piece)) = self.kv.get(&piece_key(stored.id, index, number)) else { return true };
+        let piece = self.kv.get(&piece_key(stored.id, index, number))?.ok_or(ShelfError::Damaged("a column"))?;
         // It is to keep no part of a block.
-        self.cache.insert((stored.id, index, number), Column::Bloom(Bytes::copy_from_slice(&piece)));
-        key.may_be_in(&piece)
+        let piece = Bytes::copy_from_slice(&piece);
+        self.cache.insert((stored.id, index, Some(number)), Column::Piece(piece.clone()));
+        Ok(piece)
     }
 
     fn stored_column(&self, segment: u64, index: usize, pieces: u32) -> Result<IndexColumn, ShelfError> {

@@ -1,6 +1,7 @@
 //! The index against the dumb model: the walk over all rows that answers while there is no
 //! index. Both get the same requests and must give the same bytes.
 
+mod names;
 mod narrow;
 mod rest;
 mod room;

@@ -6,11 +6,12 @@ use std::sync::Arc;
 use base::{CELLS, Cell};
 
 use super::Inner;
+use super::names::Names;
 use super::part::Part;
 use super::recent::RecentRow;
 use super::segment::{CELL, CLOSE, RUN_ID, START, Segment, WORKFLOW_ID, first_row, is_number, own_of};
 use super::select::first_rows;
-use super::shelf::{Shelf, ShelfError};
+use super::shelf::ShelfError;
 use super::tally::{Groups, Question};
 use super::texts;
 use crate::document::{Document, Field};
@@ -40,23 +41,6 @@ pub(crate) struct Found {
 /// What every list is ordered by in the end.
 const TIMES: [&str; 2] = [START, CLOSE];
 
-/// The columns that say which execution a row is, read when they are needed.
-struct Names<'a> {
-    shelf: &'a Shelf,
-    part: &'a Part,
-    read: Option<Segment>,
-}
-
-impl Names<'_> {
-    fn get(&mut self) -> Result<&Segment, ShelfError> {
-        let segment = match self.read.take() {
-            Some(segment) => segment,
-            None => self.shelf.read(&self.part.stored, |name, _| [WORKFLOW_ID, RUN_ID].contains(&name))?,
-        };
-        Ok(self.read.insert(segment))
-    }
-}
-
 /// Whether it is known without a look at its columns that the segment has nothing for the page.
 fn is_beside(part: &Part, query: &Query, page: &Ranking<'_, Found>) -> bool {
     let Some(first_alive) = part.first_alive() else { return true };
@@ -72,11 +56,12 @@ fn is_beside(part: &Part, query: &Query, page: &Ranking<'_, Found>) -> bool {
 /// The first row that stands behind this place in the usual order of lists.
 fn first_behind(segment: &Segment, names: &mut Names<'_>, place: &Place) -> Result<usize, ShelfError> {
     let same = segment.at_times(place.close, place.start);
-    if same.is_empty() {
-        return Ok(same.end);
-    }
-    let names = names.get()?;
-    Ok(first_row(same, |row| names.run_id(row) < place.run_id))
+    let mut failure = None;
+    let first = first_row(same, |row| match names.get(RUN_ID, row) {
+        Ok(run_id) => run_id < place.run_id,
+        Err(error) => failure.replace(error).is_some(),
+    });
+    failure.map_or(Ok(first), Err)
 }
 
 impl View {
@@ -146,8 +131,7 @@ impl View {
             self.index.shelf.read(&part.stored, |name, is_of_numbers| is_of_numbers && TIMES.contains(&name))?.numbers,
         );
         part.stored.extent.get_or_init(|| segment.extent());
-        // Few segments have rows of the page, and names take the most room.
-        let mut names = Names { shelf: &self.index.shelf, part, read: None };
+        let mut names = Names::new(&self.index.shelf, &part.stored);
         let first = match page.after() {
             Some(after) => first_behind(&segment, &mut names, after)?,
             None => 0,
@@ -158,10 +142,9 @@ impl View {
             if page.is_full_before(&keys, close, start) {
                 break;
             }
-            let names = names.get()?;
-            let run_id = names.run_id(row);
-            let place = Place { keys, close, start, run_id: run_id.clone() };
-            page.put(place, || Found { workflow_id: names.workflow_id(row), run_id });
+            let (workflow_id, run_id) = (names.get(WORKFLOW_ID, row)?, names.get(RUN_ID, row)?);
+            page.put(Place { keys, close, start, run_id: run_id.clone() }, || Found { workflow_id, run_id });
+            turn.step().await;
         }
         Ok(())
     }

@@ -19,7 +19,7 @@ struct Kept {
 
 fn part(documents: &[Document]) -> (Kept, Segment) {
     let segment = Segment::of("one", documents.iter().map(Cow::Borrowed));
-    let shelf = Shelf::new(Arc::new(MemoryKv::new()), 8 << 10, 0);
+    let shelf = Shelf::new(Arc::new(MemoryKv::new()), 8 << 10, Sizes { zoned_rows_min: 0, piece_bytes: 1000 });
     let part = Part::new(shelf.put(1, "one", &segment).expect("memory takes it"));
     (Kept { shelf, part }, segment)
 }
