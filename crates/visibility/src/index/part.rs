@@ -107,18 +107,28 @@ impl Part {
         Ok(runs.find(name).filter(|row| self.is_alive(*row)))
     }
 
-    /// False: by its zones and its Bloom filter no row that is alive matches.
-    pub(super) async fn may_match(&self, shelf: &Shelf, filter: &Filter, turn: &mut Turn) -> bool {
-        let (table, first_alive) = (self.stored.zones(), self.first_alive().unwrap_or(usize::MAX));
-        let mut zones = Marks::all(table.zones.len());
-        zones.keep(turn, 1, |zone| first_alive < table.zones[zone].end as usize).await;
+    /// False: by its zones and its Bloom filter no row that is alive matches, in the zones that are wanted.
+    pub(super) async fn may_match(
+        &self,
+        shelf: &Shelf,
+        filter: &Filter,
+        is_wanted: impl Fn(usize) -> bool,
+        turn: &mut Turn,
+    ) -> bool {
+        let table = self.stored.zones();
+        let (alive, mut zones) =
+            (table.behind(self.first_alive().unwrap_or(usize::MAX)), Marks::all(table.zones.len()));
+        zones.keep(turn, 1, |zone| alive.contains(&zone) && is_wanted(zone)).await;
+        if zones.is_empty() {
+            return table.zones.is_empty();
+        }
         filter.narrow(&table, &mut zones, turn).await;
         // Only now, since a later condition may have spared the read.
         if !zones.is_empty() {
             let may_have = &|key| shelf.may_have(&self.stored, key);
             filter.narrow(&Zones { may_have, ..table }, &mut zones, turn).await;
         }
-        table.zones.is_empty() || !zones.is_empty()
+        !zones.is_empty()
     }
 
     /// The rows that are alive.

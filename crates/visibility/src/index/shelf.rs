@@ -96,7 +96,7 @@ pub(super) struct Stored {
     /// Without its columns.
     record: IndexSegment,
     columns: Layout,
-    /// Known from its zones, or once a list has read its times.
+    /// Known once a list has read its times. For one without zones.
     pub(super) extent: OnceLock<Extent>,
 }
 
@@ -160,8 +160,7 @@ impl Shelf {
         let columns = known.unwrap_or_else(|| columns.into());
         layouts.push_front(Arc::clone(&columns));
         layouts.truncate(LAYOUTS_MAX);
-        let extent = zones::extent(&record.zones).map_or_else(OnceLock::new, OnceLock::from);
-        Stored { id, record, columns, extent }
+        Stored { id, record, columns, extent: OnceLock::new() }
     }
 
     /// Writes a segment, which is not one of the index before its record is: see

@@ -576,10 +576,20 @@ impl Aged {
 
     /// The last run of each segment is open there, and closed in the next.
     fn new() -> Self {
+        Self::of((0..=Self::RUNS).flat_map(|number| [(number, false), (number, true)]))
+    }
+
+    /// One run of each segment stays open.
+    fn with_open_runs() -> Self {
+        Self::of((0..40).map(|number| (number, number % 4 != 0)))
+    }
+
+    /// Runs by their numbers, and whether they have closed.
+    fn of(changes: impl Iterator<Item = (i64, bool)>) -> Self {
         let rows = Stored::in_store(&Arc::new(MemoryKv::new()));
         let aged = Self { index: Self::open(&rows), rows };
         aged.write(|_| {});
-        for (number, is_closed) in (0..=Self::RUNS).flat_map(|number| [(number, false), (number, true)]) {
+        for (number, is_closed) in changes {
             let (workflow_id, run_id) = (number.to_string(), "r".to_owned());
             let execution = Some(WorkflowExecution { workflow_id: workflow_id.clone(), run_id: run_id.clone() });
             let start_time = Some(prost_types::Timestamp { seconds: 1000 + number, nanos: 0 });

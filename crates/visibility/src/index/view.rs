@@ -9,11 +9,12 @@ use super::Inner;
 use super::names::Names;
 use super::part::Part;
 use super::recent::RecentRow;
-use super::segment::{CELL, CLOSE, RUN_ID, START, Segment, WORKFLOW_ID, first_row, is_number, own_of};
+use super::segment::{CELL, CLOSE, RUN_ID, START, Segment, Times, WORKFLOW_ID, first_row, is_number, own_of};
 use super::select::first_rows;
 use super::shelf::ShelfError;
 use super::tally::{Groups, Question};
 use super::texts;
+use super::zones::Zones;
 use crate::document::{Document, Field};
 use crate::list::{Counts, Place, Ranking, by_key};
 use crate::marks::Marks;
@@ -38,19 +39,31 @@ pub(crate) struct Found {
     pub(crate) run_id: String,
 }
 
+type Stand<'a> = (&'a [Option<Value>], Times);
+
 /// What every list is ordered by in the end.
 const TIMES: [&str; 2] = [START, CLOSE];
 
-/// Whether it is known without a look at its columns that the segment has nothing for the page.
+/// Whether it is known without a look at its columns that a segment has nothing for the page. Its zones may know more.
 fn is_beside(part: &Part, query: &Query, page: &Ranking<'_, Found>) -> bool {
     let Some(first_alive) = part.first_alive() else { return true };
-    let Some(extent) = part.stored.extent.get() else { return false };
-    let zones = part.stored.zones();
-    let ends =
-        query.order_by.iter().map(|(field, descends)| zones.ends(field, *descends, first_alive).map(<(_, _)>::from));
-    let Some((firsts, lasts)) = ends.collect::<Option<(Vec<_>, Vec<_>)>>() else { return false };
-    let (close, start) = if first_alive < extent.open_rows { extent.first } else { extent.first_closed };
-    page.begins_behind(&lasts, extent.last.0, extent.last.1) || page.is_full_before(&firsts, close, start)
+    let Some(extent) = part.stored.extent.get().filter(|_| query.order_by.is_empty()) else { return false };
+    let first = if first_alive < extent.open_rows { extent.first } else { extent.first_closed };
+    has_no_place_for(page, (&[], first), (&[], extent.last))
+}
+
+/// The same of one zone. Old segments have open runs, which stand first: of no concern to a query for closed ones.
+fn is_zone_beside(zones: &Zones<'_>, zone: usize, query: &Query, page: &Ranking<'_, Found>) -> bool {
+    let ends = |(field, descends): &(Field, bool)| zones.ends(field, *descends, zone..zone + 1).map(<(_, _)>::from);
+    let keys: Option<(Vec<_>, Vec<_>)> = query.order_by.iter().map(ends).collect();
+    let Some(((firsts, lasts), [first, last])) = keys.zip(zones.times(zone)) else { return false };
+    has_no_place_for(page, (&firsts, first), (&lasts, last))
+}
+
+/// For what stands between these two, by the values that are ordered by and then the times.
+fn has_no_place_for(page: &Ranking<'_, Found>, first: Stand<'_>, last: Stand<'_>) -> bool {
+    let ((firsts, (first_close, first_start)), (lasts, (last_close, last_start))) = (first, last);
+    page.is_full_before(firsts, first_close, first_start) || page.begins_behind(lasts, last_close, last_start)
 }
 
 /// The first row that stands behind this place in the usual order of lists.
@@ -84,8 +97,10 @@ impl View {
     pub(crate) fn arrange(&mut self, query: &Query) {
         self.parts.reverse();
         let Some((field, descends)) = query.order_by.first() else { return };
-        let first =
-            |part: &Part| part.stored.zones().ends(field, *descends, part.first_alive()?).map(|[first, _]| first);
+        let first = |part: &Part| {
+            let zones = part.stored.zones();
+            zones.ends(field, *descends, zones.behind(part.first_alive()?)).map(|[first, _]| first)
+        };
         let mut parts: Vec<_> = self.parts.drain(..).map(|part| (first(&part), part)).collect();
         parts.sort_by(|(left, _), (right, _)| match (left, right) {
             (Some(left), Some(right)) => by_key(left.as_ref(), right.as_ref(), *descends),
@@ -119,7 +134,11 @@ impl View {
         };
         // Columns that are not read need no room in memory: with many executions there is not enough for all.
         let has_none = || self.index.tallies.get(part, question).is_some_and(|groups| groups.is_empty());
-        if is_beside(part, query, page) || has_none() || !part.may_match(&self.index.shelf, &query.filter, turn).await {
+        if is_beside(part, query, page) || has_none() {
+            return Ok(());
+        }
+        let is_wanted = |zone| !is_zone_beside(&part.stored.zones(), zone, query, page);
+        if !part.may_match(&self.index.shelf, &query.filter, is_wanted, turn).await {
             return Ok(());
         }
         let (mut segment, matching) = self.matching(part, question, turn).await?;
@@ -165,7 +184,7 @@ impl View {
         };
         let groups = match self.index.tallies.get(part, question) {
             Some(groups) => groups,
-            None if !part.may_match(&self.index.shelf, &question.query.filter, turn).await => return Ok(()),
+            None if !part.may_match(&self.index.shelf, &question.query.filter, |_| true, turn).await => return Ok(()),
             None => {
                 let (segment, matching) = self.matching(part, question, turn).await?;
                 let groups = groups_of(&segment, &matching, question.query.group_by.as_ref());

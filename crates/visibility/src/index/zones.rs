@@ -13,7 +13,7 @@ use bytes::Bytes;
 
 use super::bloom::{self, Key};
 use super::numbers::{self, Numbers};
-use super::segment::{CLOSE, Extent, START, Segment, is_number, own_of};
+use super::segment::{CLOSE, START, Segment, Times, is_number, own_of};
 use super::texts::{self, Texts};
 use crate::condition::{Condition, Test};
 use crate::document::Field;
@@ -53,19 +53,6 @@ pub(super) fn of(segment: &Segment) -> Vec<IndexZone> {
     };
     let open_rows = segment.open_rows();
     [0..open_rows, open_rows..segment.rows].into_iter().filter(|rows| !rows.is_empty()).map(zone).collect()
-}
-
-/// None: there are no zones.
-pub(super) fn extent(zones: &[IndexZone]) -> Option<Extent> {
-    let times = |times: Option<IndexTimes>| times.map(|times| (times.close.map(i128::from), times.start.into()));
-    let (first, last) = (zones.first()?, zones.last()?);
-    let is_open = |zone: &IndexZone| zone.first.is_some_and(|times| times.close.is_none());
-    Some(Extent {
-        first: times(first.first)?,
-        open_rows: if is_open(first) { first.end as usize } else { 0 },
-        first_closed: times(if is_open(last) { last.last } else { last.first })?,
-        last: times(last.last)?,
-    })
 }
 
 fn of_numbers(column: &Numbers, rows: Range<usize>) -> IndexValues {
@@ -108,10 +95,21 @@ impl Zones<'_> {
         self.columns.iter().position(|column| column.name == name && column.numbers == is_number(field))
     }
 
-    /// Of the zones that have this row or later ones. None: they do not say.
-    pub(super) fn ends(&self, field: &Field, descends: bool, first_row: usize) -> Option<Ends> {
+    /// Those that have this row or later ones.
+    pub(super) fn behind(&self, row: usize) -> Range<usize> {
+        self.zones.partition_point(|zone| zone.end as usize <= row)..self.zones.len()
+    }
+
+    /// Of its first row and its last.
+    pub(super) fn times(&self, zone: usize) -> Option<[Times; 2]> {
+        let times = |times: IndexTimes| (times.close.map(i128::from), times.start.into());
+        Some([self.zones[zone].first?, self.zones[zone].last?].map(times))
+    }
+
+    /// Of these zones together. None: they do not say.
+    pub(super) fn ends(&self, field: &Field, descends: bool, zones: Range<usize>) -> Option<Ends> {
         let mut found = Vec::new();
-        for zone in self.zones.iter().filter(|zone| first_row < zone.end as usize && own_of(field).is_none()) {
+        for zone in self.zones[zones].iter().filter(|_| own_of(field).is_none()) {
             let Some(at) = self.column(field, field.name()) else { return Some([None, None]) };
             let values = zone.columns.get(at).filter(|values| is_telling(values, field.kind()))?;
             found.extend(known(values, field.kind()).into_iter().chain(values.has_none.then_some(None)));

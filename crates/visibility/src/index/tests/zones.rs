@@ -6,7 +6,7 @@ use super::narrow::{condition, documents, filter, matching};
 use super::*;
 use crate::document::Document;
 use crate::index::part::Part;
-use crate::index::segment::Segment;
+use crate::index::segment::{Segment, Times};
 use crate::list::by_key;
 use crate::query::Query;
 use crate::turn::with_pauses;
@@ -25,7 +25,7 @@ fn part(documents: &[Document]) -> (Kept, Segment) {
 }
 
 fn may_match(Kept { shelf, part }: &Kept, text: &str) -> bool {
-    with_pauses(async |turn| part.may_match(shelf, &filter(text), turn).await).0
+    with_pauses(async |turn| part.may_match(shelf, &filter(text), |_| true, turn).await).0
 }
 
 /// About the values of the documents from this one on.
@@ -55,7 +55,12 @@ fn a_segment_is_left_out_only_if_none_of_its_documents_matches() {
         let first = usize::try_from(dice.below(4000)).expect("small");
         let documents = &all[first..first + dice.pick(&[1, 3, 20, 60, 200])];
         let (kept, segment) = part(documents);
-        assert_eq!(kept.part.stored.extent.get(), Some(&segment.extent()));
+        let zones = kept.part.stored.zones();
+        for row in 0..segment.rows {
+            let ([first, last], times) = (zones.times(zones.behind(row).start).expect("a zone"), segment.times(row));
+            let order = |(close, start): Times| (close.unwrap_or(i128::MAX), start);
+            assert!((order(last)..=order(first)).contains(&order(times)) && first.0.is_some() == times.0.is_some());
+        }
         for text in (0..30).map(|at| if at % 3 == 0 { condition(&dice) } else { near(&dice, first) }) {
             let (is_empty, may_match) = (matching(documents, &text).is_empty(), may_match(&kept, &text));
             assert!(may_match || is_empty, "{text}, of {} from {first}", documents.len());
@@ -105,7 +110,8 @@ fn no_value_stands_beyond_the_ends() {
         let (kept, segment) = part(&all[first..first + dice.pick(&[1, 3, 20, 60, 200])]);
         let (first_row, descends) = (dice.pick(&[0, segment.rows / 2]), dice.below(2) == 0);
         for (field, _) in &query.order_by {
-            let Some([first, last]) = kept.part.stored.zones().ends(field, descends, first_row) else { continue };
+            let zones = kept.part.stored.zones();
+            let Some([first, last]) = zones.ends(field, descends, zones.behind(first_row)) else { continue };
             told += 1;
             for value in (first_row..segment.rows).map(|row| segment.value(field, row)) {
                 let is_in_order =
@@ -191,6 +197,18 @@ async fn the_first_queries_after_a_start_read_no_segment_that_has_nothing_for_th
         assert_eq!(found(&service, query).await.expect(query), (runs, runs as i64), "{query}");
     }
     assert!(found(&service, "StartTime < 1001000000000").await.is_err(), "that needs the first");
+}
+
+#[tokio::test]
+async fn neither_open_nor_closed_runs_have_a_segment_read_for_a_page_of_the_others() {
+    for query in ["CloseTime IS NOT NULL", "CloseTime IS NULL"] {
+        let (aged, mut token) = (Aged::with_open_runs(), Bytes::new());
+        for _ in 0..if query.contains("NOT") { 10 } else { 5 } {
+            token = aged.page(query, token).await;
+        }
+        [0..2, 8..10].into_iter().for_each(|segments| aged.lose(segments));
+        assert!(!aged.page(query, token).await.is_empty());
+    }
 }
 
 #[tokio::test]
