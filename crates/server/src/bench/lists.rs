@@ -130,7 +130,7 @@ async fn make(remote: &Remote, number: u64, deadline: Instant) -> anyhow::Result
         Payload { metadata, data: json.to_string().into_bytes(), ..Payload::default() }
     };
     let fields = [
-        ("BenchCustomer".to_owned(), payload(format!("customer-{}", number / OF_CUSTOMER).into())),
+        ("BenchCustomer".to_owned(), payload(customer(number).into())),
         ("BenchAmount".to_owned(), payload((number * 7919 % 1000).into())),
     ];
     let request = StartWorkflowExecutionRequest {
@@ -143,6 +143,11 @@ async fn make(remote: &Remote, number: u64, deadline: Instant) -> anyhow::Result
         remote.terminate(number, deadline).await?;
     }
     Ok(())
+}
+
+/// The last digit first: ids of customers say nothing about when those came.
+fn customer(number: u64) -> String {
+    "customer-".chars().chain((number / OF_CUSTOMER).to_string().chars().rev()).collect()
 }
 
 async fn count(remote: &Remote, query: &str) -> anyhow::Result<CountWorkflowExecutionsResponse> {
