@@ -1,7 +1,7 @@
 //! Where the runs of a segment are, to find the one that has changed.
 //!
 //! Of a run that has changed nearly all segments have nothing to say. Run ids begin with the time, so
-//! that most can tell from the least and the greatest of theirs.
+//! that most can tell from the least and the greatest of theirs, and need not have this in memory.
 
 use api::internal::IndexRunIds;
 use xxhash_rust::xxh3::xxh3_64;
