@@ -153,8 +153,11 @@ impl Index {
             inbox.changes.extend(changes.into_iter().map(|change| (number, change)));
             inbox.changes.len()
         };
-        if waiting > INBOX_MAX {
-            drop(self.settled());
+        if waiting > INBOX_MAX
+            && let Err(error) = self.settled().map(drop)
+        {
+            // Writes do not wait for the index, and the inbox is not to grow.
+            self.locked().begin_anew_after(&error, self.next_number());
         }
     }
 
@@ -173,17 +176,16 @@ impl Index {
         let mut state = self.locked();
         // Who still looks at an old one finds nothing there.
         if matches!(error, ShelfError::Damaged(_)) && state.building.is_none() {
-            tracing::error!(%error, "the index of executions is made anew");
-            state.begin_anew(self.next_number());
+            state.begin_anew_after(error, self.next_number());
         }
     }
 
     /// None: the index is not complete yet.
-    pub(crate) async fn view(&self, namespace_id: &str, turn: &mut Turn) -> Option<View> {
+    pub(crate) async fn view(&self, namespace_id: &str, turn: &mut Turn) -> Result<Option<View>, ShelfError> {
         loop {
             match self.try_settled().map(|state| self.view_of(state, namespace_id)) {
-                Ok(view) => return view,
-                Err(Resting(stored)) => self.wake(&stored),
+                Ok(view) => return Ok(view),
+                Err(Resting(stored)) => self.wake(&stored)?,
             }
             turn.pause().await;
         }

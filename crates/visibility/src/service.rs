@@ -162,7 +162,7 @@ impl Service {
         let turn = &mut Turn::new();
         let share = async {
             let named = self.index.view_of_named(&asked.namespace_id, &asked.query.filter, &asked.cells, turn).await?;
-            let view = if named.is_some() { named } else { self.index.view(&asked.namespace_id, turn).await };
+            let view = if named.is_some() { named } else { self.index.view(&asked.namespace_id, turn).await? };
             match (&asked.ask, view) {
                 (Ask::List(list), Some(view)) => self.listed(asked, list, view, turn).await,
                 (Ask::List(list), None) => self.listed_slowly(asked, list, turn).await,

@@ -128,7 +128,7 @@ impl Index {
             }
         }
         shelf.sweep(|id| segments.iter().any(|(stored, _)| stored.id == id))?;
-        let mut state = self.settled();
+        let mut state = self.settled()?;
         let Some(building) = state.building.take() else { return Ok(true) };
         for (stored, alive) in segments {
             state.next_segment = state.next_segment.max(stored.id + 1);
@@ -174,7 +174,7 @@ impl Index {
         let rows = &*self.inner.rows;
         let page = rows.page(None, cursor.clone())?;
         let number = self.next_number();
-        let mut state = self.settled();
+        let mut state = self.settled()?;
         let Some(mut building) = state.building.take() else { return Ok(false) };
         if !building.is_begun || building.cursor != cursor {
             // It was begun anew meanwhile.

@@ -7,7 +7,7 @@ use std::collections::btree_map::Entry;
 use std::sync::{Arc, MutexGuard};
 
 use bytes::Bytes;
-use storage::Op;
+use storage::{KvError, Op};
 
 use super::build::Building;
 use super::part::Resting;
@@ -29,11 +29,11 @@ pub(super) enum Change {
 
 impl Index {
     /// The state with everything that was written before the call.
-    pub(super) fn settled(&self) -> MutexGuard<'_, State> {
+    pub(super) fn settled(&self) -> Result<MutexGuard<'_, State>, ShelfError> {
         loop {
             match self.try_settled() {
-                Ok(state) => return state,
-                Err(Resting(stored)) => self.wake(&stored),
+                Ok(state) => return Ok(state),
+                Err(Resting(stored)) => self.wake(&stored)?,
             }
         }
     }
@@ -48,18 +48,21 @@ impl Index {
         Ok(state)
     }
 
-    /// Afterwards the segment is awake, or it is none of the index.
-    pub(super) fn wake(&self, stored: &Stored) {
-        let runs = self.inner.shelf.runs(stored);
+    /// Afterwards the segment is awake, or it is none of the index. An error is one that passes.
+    pub(super) fn wake(&self, stored: &Stored) -> Result<(), ShelfError> {
+        let runs = match self.inner.shelf.runs(stored) {
+            Err(error @ ShelfError::Kv(KvError::Busy(_))) => return Err(error),
+            runs => runs,
+        };
         let mut state = self.locked();
         let woken = state.spaces.change(stored.namespace_id(), |space| match space.parts.resting(stored.id) {
             Some(part) => runs.map(|runs| part.wake(runs)),
             None => Ok(()),
         });
         if let Err(error) = woken {
-            tracing::error!(%error, "the index of executions is made anew");
-            state.begin_anew(self.next_number());
+            state.begin_anew_after(&error, self.next_number());
         }
+        Ok(())
     }
 }
 
@@ -135,9 +138,13 @@ impl State {
             self.leave_head(&namespace_id, &key);
         }
         if let Err(error) = self.outdate_range(inner, start, end) {
-            tracing::error!(%error, "the index of executions is made anew");
-            self.begin_anew(number);
+            self.begin_anew_after(&error, number);
         }
+    }
+
+    pub(super) fn begin_anew_after(&mut self, error: &ShelfError, number: u64) {
+        tracing::error!(%error, "the index of executions is made anew");
+        self.begin_anew(number);
     }
 
     /// Without the segments. Nothing that is written from `number` on can be missed.

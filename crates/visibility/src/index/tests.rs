@@ -394,7 +394,7 @@ async fn check(seed: u64) {
 }
 
 async fn view(index: &Index) -> View {
-    index.view("one", &mut Turn::new()).await.expect("it is complete")
+    index.view("one", &mut Turn::new()).await.expect("memory gives it").expect("it is complete")
 }
 
 /// A complete index with heads of four rows.
@@ -515,7 +515,7 @@ fn the_upkeep_looks_only_at_namespaces_that_have_changed_and_forgets_empty_ones(
     // For segments to merge, and for those to write down.
     let looks = || {
         let (mut spaces, mut parts) = (0, 0);
-        let mut state = small.index.settled();
+        let mut state = small.index.settled().expect("memory gives it");
         state.spaces.write_down(|_| parts += 1);
         state.spaces.first_to_merge(|_| -> Option<()> {
             spaces += 1;

@@ -78,7 +78,7 @@ impl Index {
         }
         let has_worked = self.seal()? || self.merge(retired)? || self.tidy()? || self.build()?;
         if !has_worked {
-            self.decode_heads();
+            self.decode_heads()?;
             self.count_look();
         }
         Ok(has_worked)
@@ -94,10 +94,10 @@ impl Index {
     }
 
     /// So that a list does not have to. A pause follows.
-    fn decode_heads(&self) {
-        let mut state = self.settled();
+    fn decode_heads(&self) -> Result<(), ShelfError> {
+        let mut state = self.settled()?;
         if !state.demand.look() {
-            return;
+            return Ok(());
         }
         let fullest = state.spaces.with_heads().take(DECODED_HEADS);
         let rows = fullest.flat_map(|(_, space)| space.head.values()).map(|recent| &recent.row);
@@ -106,12 +106,13 @@ impl Index {
         for row in rows {
             row.document(&*self.inner.rows);
         }
+        Ok(())
     }
 
     /// Makes a segment of the largest head, if there are too many rows in heads.
     fn seal(&self) -> Result<bool, ShelfError> {
         let (namespace_id, head, id) = {
-            let mut state = self.settled();
+            let mut state = self.settled()?;
             let Some((namespace_id, space)) = state.spaces.with_heads().next() else { return Ok(false) };
             let head_rows = self.inner.head_rows;
             if space.head.len() < head_rows && state.spaces.head_rows() < HEADS * head_rows {
@@ -186,7 +187,7 @@ impl Index {
 
     /// Deletions alone fill no head.
     fn tidy(&self) -> Result<bool, ShelfError> {
-        let mut state = self.settled();
+        let mut state = self.settled()?;
         if !state.has_noted_range && state.noted.spent() < NOTED_MAX {
             return Ok(false);
         }

@@ -1,5 +1,9 @@
 //! Segments that keep in the store where their runs are.
 
+use std::sync::atomic::AtomicBool;
+
+use storage::{Ahead, KvError, KvSnapshot};
+
 use super::*;
 use crate::index::upkeep::ROUND_LOOKS;
 use crate::turn::with_pauses;
@@ -72,7 +76,7 @@ async fn a_start_wakes_only_those_whose_runs_have_changed() {
 fn others_run_between_two_that_a_query_wakes() {
     let small = restarted(&filled());
     remove(&small, &[run(0, 0), run(2, 0), run(0, 1)]);
-    let (view, pauses) = with_pauses(async |turn| small.index.view("one", turn).await);
+    let (view, pauses) = with_pauses(async |turn| small.index.view("one", turn).await.expect("memory gives it"));
     assert_eq!(
         (view.expect("it is complete").parts.iter().map(|part| part.rows_alive()).sum::<usize>(), pauses),
         (9, 2)
@@ -84,7 +88,7 @@ async fn changes_that_wait_for_a_segment_outlast_a_crash() {
     let small = restarted(&filled());
     remove(&small, &[run(0, 0), run(1, 0)]);
     let Err(Resting(first)) = small.index.try_settled().map(drop) else { panic!("it rests") };
-    small.index.wake(&first);
+    small.index.wake(&first).expect("memory gives it");
     assert!(small.index.try_settled().is_err());
     // As the end of a merge does it.
     let mut batch = Batch::default();
@@ -104,4 +108,54 @@ async fn the_index_is_made_anew_if_a_segment_cannot_be_woken() {
     assert!(small.index.progress().is_some());
     small.catch_up();
     assert_eq!((small.index.progress(), small.count().await), (None, 11));
+}
+
+/// While it is set, the machine has no file handle for a read.
+struct Short(Arc<MemoryKv>, AtomicBool);
+
+impl Kv for Short {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, KvError> {
+        if self.1.load(Ordering::Relaxed) { Err(KvError::Busy("too many open files".into())) } else { self.0.get(key) }
+    }
+
+    fn scan(&self, scan: &Scan) -> Result<Pairs, KvError> {
+        self.0.scan(scan)
+    }
+
+    fn read_ahead(&self, _: Ahead<'_>) {}
+
+    fn make_room(&self) -> Result<bool, KvError> {
+        self.0.make_room()
+    }
+
+    fn write(&self, batch: Batch) -> Result<(), KvError> {
+        self.0.write(batch)
+    }
+
+    fn snapshot(&self) -> Result<Arc<dyn KvSnapshot>, KvError> {
+        self.0.snapshot()
+    }
+
+    fn checkpoint(&self) -> Result<(), KvError> {
+        self.0.checkpoint()
+    }
+}
+
+#[tokio::test]
+async fn a_shortage_costs_the_index_only_if_the_inbox_runs_over_meanwhile() {
+    for (more, is_kept) in [(0, true), (INBOX_MAX + 1, false)] {
+        let rows = filled().rows;
+        let kv = Arc::new(Short(Arc::clone(&rows.kv), AtomicBool::new(false)));
+        let index = Index::with_heads(Arc::clone(&kv) as _, Arc::clone(&rows) as _, 4, 0).expect("memory gives it");
+        let small = Small { rows, index };
+        small.catch_up();
+        kv.1.store(true, Ordering::Relaxed);
+        remove(&small, &[run(0, 0)]);
+        assert!(small.index.step(&mut Vec::new()).is_err() && small.index.view("one", &mut Turn::new()).await.is_err());
+        remove(&small, &vec![run(1, 9); more]);
+        assert_eq!(small.index.progress().is_none(), is_kept);
+        kv.1.store(false, Ordering::Relaxed);
+        small.catch_up();
+        assert_eq!((small.index.progress(), small.count().await), (None, 11));
+    }
 }

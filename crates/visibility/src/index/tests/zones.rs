@@ -182,7 +182,7 @@ async fn the_first_queries_after_a_start_read_no_segment_that_has_nothing_for_th
     let rows = Aged::new().rows;
     let aged = Aged { index: Aged::open(&rows), rows };
     aged.write(|_| {});
-    drop(aged.index.settled());
+    drop(aged.index.settled().expect("memory gives it"));
     aged.lose(0..5);
     let service = Service::new(Arc::clone(&aged.rows) as _, aged.index.clone(), None);
     aged.page("", Bytes::new()).await;
