@@ -82,7 +82,7 @@ pub(super) struct Shelf {
 pub(super) struct Sizes {
     /// A smaller segment gets no zones, which would take more memory than all else that is kept of it, and no Bloom filter.
     pub(super) zoned_rows_min: usize,
-    /// Of large columns of [names](super::names).
+    /// Of large columns of [`names`].
     pub(super) piece_bytes: usize,
 }
 
