@@ -17,6 +17,7 @@ const CONFIG: LsmConfig = LsmConfig {
     memtable_bytes: 256 << 10,
     cache_bytes: 1 << 20,
     fence_cache_bytes: 4 << 10,
+    filter_bytes_max: 128,
     has_thread: false,
     prefixes: history::PREFIXES,
     reserve: DiskReserve::Automatic,

@@ -113,7 +113,7 @@ pub(crate) fn run_prefix(table: Table, run: &RunKey) -> Vec<u8> {
 
 /// For the store: rows that are read together. They are the state or the history of one run, all that a schedule or a
 /// batch job has, or what is to be done in one cell. A new leader looks for that in every cell, and old files have next to none.
-pub const PREFIXES: PrefixExtractor = PrefixExtractor { name: "executions-2", prefix_of, is_read_alone };
+pub const PREFIXES: PrefixExtractor = PrefixExtractor { name: "executions-2", prefix_of, date_of, is_read_alone };
 
 /// Retention reads a CURRENT row for each run that it removes, and each pass over wake-ups a few in every cell and file.
 fn is_read_alone(key: &[u8]) -> bool {
@@ -136,6 +136,28 @@ fn prefix_of(key: &[u8]) -> Option<&[u8]> {
         take_raw_id(&mut rest)?;
     }
     Some(&key[..key.len() - rest.len()])
+}
+
+/// The millisecond in which the run began, as its id tells. Files depend on the answers.
+fn date_of(key: &[u8]) -> Option<u64> {
+    /// How many bytes come before the ids.
+    const TABLES: [(Table, usize); 7] = [
+        (Table::History, 0),
+        (Table::State, 0),
+        (Table::Pending, 0),
+        (Table::Visible, 0),
+        (Table::Timer, 8),
+        (Table::Retention, 8),
+        (Table::Expired, 0),
+    ];
+    let (table, before) = TABLES.into_iter().find(|(table, _)| key.get(HEADER_BYTES - 1) == Some(&(*table as u8)))?;
+    let mut rest = split(key, table)?.1.get(before..)?;
+    take_raw_id(&mut rest)?;
+    take_raw_id(&mut rest)?;
+    let (UUID, run_id) = take_raw_id(&mut rest)? else { return None };
+    // One of version 7 begins with 48 bits of time.
+    let front = u64::from_be_bytes(*run_id.first_chunk()?);
+    ((front >> 12) & 0xF == 7).then_some(front >> 16)
 }
 
 /// The key behind every key that begins with `prefix`.

@@ -1,10 +1,11 @@
 //! Every key decodes to what it was made from, and sorts as its parts do.
 
-use base::Timestamp;
+use base::{Entropy, SeededEntropy, Timestamp};
 use execution::workflow::{ActivityTaskRef, RowKey, Task, WorkflowTaskRef};
 use proptest::prelude::*;
 use temporalio_protos::temporal::api::common::v1::Priority;
 
+use super::key::Table;
 use super::timer::Lane;
 use super::{current, event, key, pending, small, state, timer};
 use crate::run::{RunKey, WorkflowKey};
@@ -68,12 +69,29 @@ proptest! {
         let timer = timer::key(timer::Lane::Timer.at(base::Timestamp::ZERO), &run);
         let chores = [timer, pending::key(&run), super::expired::key(&run).to_vec()].map(of_cell);
         let tables = [(state::prefix(&run), state), (event::prefix(&run), events)].into_iter().chain(chores);
-        for (prefix, key) in tables.chain([key::Table::Schedule, key::Table::Batch].map(small)) {
+        for (prefix, key) in tables.chain([Table::Schedule, Table::Batch].map(small)) {
             prop_assert_eq!(prefix_of(&key), Some(&prefix[..]));
             prop_assert_eq!(prefix_of(&prefix), Some(&prefix[..]));
             prop_assert_eq!(prefix_of(&prefix[..prefix.len() - 1]), None);
         }
         prop_assert!(prefix_of(&current::key(&run.workflow)).is_none());
+    }
+
+    #[test]
+    fn the_rows_of_a_run_are_dated_by_its_id(other in run(), row in row(), millis in 0..1_u64 << 43, seed: u64) {
+        let entropy = SeededEntropy::new(seed);
+        let ids = [entropy.uuid_at(Timestamp::from_millis(millis)), entropy.uuid(), "schedule".to_owned()];
+        for (run_id, date) in ids.into_iter().zip([Some(millis), None, None]) {
+            let run = other.workflow.run(&run_id);
+            let wake_ups = [Lane::Timer, Lane::Retention].map(|lane| timer::key(lane.at(Timestamp::from_nanos(seed)), &run));
+            let rows = [state::Keys::of(&run).of_row(&row).to_vec(), event::key(&run, 1)];
+            let tables = [Table::State, Table::History, Table::Pending, Table::Visible, Table::Expired];
+            for key in wake_ups.into_iter().chain(rows).chain(tables.map(|table| key::run_prefix(table, &run))) {
+                prop_assert_eq!((key::PREFIXES.date_of)(&key), date);
+                prop_assert_eq!((key::PREFIXES.date_of)(&key[..key::HEADER_BYTES]), None);
+            }
+        }
+        prop_assert_eq!((key::PREFIXES.date_of)(&current::key(&other.workflow)), None);
     }
 
     #[test]
@@ -141,5 +159,6 @@ proptest! {
     #[test]
     fn garbage_is_no_key(bytes: Vec<u8>) {
         let _ = (timer::decode(Lane::Timer, &bytes), pending::decode(&bytes), state::row(&bytes));
+        let _ = (key::PREFIXES.date_of)(&bytes);
     }
 }

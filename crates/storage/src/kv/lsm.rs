@@ -42,13 +42,13 @@ use bytes::Bytes;
 
 use self::ahead::ReadAhead;
 use self::file::{Caches, SortedFile, Writer, file_name};
-use self::filter::KeyHash;
 use self::garbage::{Hidden, Newer, Older};
 use self::layer::{Found, Layer, Merge, Value, Way, join_ranges};
 use self::manifest::Manifest;
 use self::memtable::Memtable;
 use self::merging::Merging;
 use self::prefetch::prefetch;
+use self::prefix::Digest;
 pub use self::prefix::PrefixExtractor;
 use super::{Ahead, Batch, Kv, KvError, KvSnapshot, Op, Pairs, Scan};
 use crate::disk::{Disk, DiskFile, OpenMode, blocking};
@@ -64,6 +64,8 @@ pub struct LsmConfig {
     pub cache_bytes: u64,
     /// For where those begin.
     pub fence_cache_bytes: u64,
+    /// A larger filter of a file is not held in memory. Files of like size are merged, so that few are just below this.
+    pub filter_bytes_max: usize,
     /// Whether files are merged by a thread of the engine, or by who asks for a checkpoint.
     pub has_thread: bool,
     pub prefixes: PrefixExtractor,
@@ -79,6 +81,8 @@ impl Default for LsmConfig {
             cache_bytes: 32 << 20,
             // All of about a million small workflows.
             fence_cache_bytes: 16 << 20,
+            // Of about 300,000 small workflows: of flushes, and of their first merges.
+            filter_bytes_max: 4 << 20,
             has_thread: true,
             prefixes: PrefixExtractor::NONE,
             reserve: DiskReserve::Automatic,
@@ -176,10 +180,10 @@ impl Kv for LsmKv {
             if let Some((_, value)) = state.active.rows().get(key) {
                 return Ok(value.map(Bytes::copy_from_slice));
             }
-            let hash = KeyHash::of(key);
-            prefetch(state.version.files.iter().map(|file| file.touch_key(hash)));
+            let digest = state.version.prefixes.digest(key);
+            state.version.prefetch(&[digest]);
             // In this order: most keys that are asked for are new, and retention leaves a deleted range for each run.
-            if !state.version.may_hold(key, hash) || state.active.hides(key) {
+            if !state.version.may_hold(key, digest) || state.active.hides(key) {
                 return Ok(None);
             }
             Arc::clone(&state.version)
@@ -206,13 +210,12 @@ impl Kv for LsmKv {
 
     fn read_ahead(&self, ahead: Ahead<'_>) {
         let version = Arc::clone(&self.shared.read().version);
-        match ahead {
-            Ahead::Row(key) => {
-                let hash = KeyHash::of(key);
-                self.shared.ahead.begin(key, version.files.iter().filter(|file| file.may_hold(hash)));
-            }
-            Ahead::From(key) => self.shared.ahead.begin(key, version.files_with(version.prefixes.of_key(key))),
-        }
+        let (key, wanted) = match ahead {
+            Ahead::Row(key) => (key, Some(version.prefixes.digest(key))),
+            Ahead::From(key) => (key, version.prefixes.of_key(key)),
+        };
+        version.prefetch(wanted.as_slice());
+        self.shared.ahead.begin(key, wanted, &version.files);
     }
 
     fn make_room(&self) -> Result<bool, KvError> {
@@ -240,13 +243,13 @@ impl Kv for LsmKv {
         self.check()?;
         let shared = &self.shared;
         let deleted = batch.ops.iter().filter_map(|op| match op {
-            Op::Delete { key } => Some(KeyHash::of(key)),
+            Op::Delete { key } => Some(shared.config.prefixes.digest(key)),
             Op::Put { .. } | Op::DeleteRange { .. } => None,
         });
         let deleted: Vec<_> = deleted.collect();
         let (sealed_bytes, is_overfull) = {
             let mut state = shared.write();
-            state.version.files.iter().for_each(|file| file.prefetch(&deleted));
+            state.version.prefetch(&deleted);
             let mut deleted = deleted.iter();
             for op in &batch.ops {
                 if let Op::DeleteRange { start, end } = op
@@ -260,8 +263,8 @@ impl Kv for LsmKv {
                 match op {
                     Op::Put { key, value } => active.put(key, value),
                     Op::Delete { key } => {
-                        let hash = *deleted.next().expect("one for each deletion");
-                        if version.may_hold(key, hash) { active.delete(key) } else { active.forget(key) }
+                        let digest = *deleted.next().expect("one for each deletion");
+                        if version.may_hold(key, digest) { active.delete(key) } else { active.forget(key) }
                     }
                     Op::DeleteRange { start, end } if start < end => {
                         active.delete_range(start, end, !version.is_empty());
@@ -345,9 +348,15 @@ impl Version {
         self.sealed.iter().map(|table| table.bytes()).sum()
     }
 
-    fn may_hold(&self, key: &[u8], hash: KeyHash) -> bool {
+    /// Before all files are asked for these.
+    fn prefetch(&self, digests: &[Digest]) {
+        prefetch(self.files.iter().flat_map(|file| digests.iter().map(|digest| file.summary.touch(*digest))));
+    }
+
+    /// It reads nothing, since writers wait.
+    fn may_hold(&self, key: &[u8], digest: Digest) -> bool {
         let is_sealed = self.sealed.iter().any(|table| table.rows().get(key).is_some());
-        is_sealed || self.files.iter().any(|file| file.may_hold(hash))
+        is_sealed || self.files.iter().any(|file| file.summary.may_hold_row(digest, || self.prefixes.of_key(key)))
     }
 
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, KvError> {
@@ -358,9 +367,9 @@ impl Version {
                 Found::Nothing => {}
             }
         }
-        let (hash, prefix) = (KeyHash::of(key), self.prefixes.of_key(key));
+        let (digest, prefix) = (self.prefixes.digest(key), self.prefixes.of_key(key));
         for file in &self.files {
-            let found = file.find(key, hash, prefix, |found| match found {
+            let found = file.find(key, digest, prefix, |found| match found {
                 Found::Value(value) => Some(Some(Bytes::copy_from_slice(value))),
                 Found::Deleted => Some(None),
                 Found::Nothing => None,
@@ -378,7 +387,7 @@ impl Version {
         let Some(bounds) = scan.bounds() else { return Ok(Some(Vec::new())) };
         let way = if scan.reverse { Way::Descending } else { Way::Ascending };
         let page = || {
-            let layers = newest.map(Layer::Memory).into_iter().chain(self.layers(self.prefixes.of_range(bounds)));
+            let layers = newest.map(Layer::Memory).into_iter().chain(self.layers(self.prefixes.of_range(bounds))?);
             let mut merge = Merge::new(layers, bounds, way)?;
             let (mut pairs, mut bytes) = (Vec::new(), 0);
             while !scan.is_full(pairs.len(), bytes) && merge.advance()? {
@@ -402,16 +411,13 @@ impl Version {
     }
 
     /// Those that may say anything of keys with the prefix; all without one.
-    fn layers(&self, prefix: Option<KeyHash>) -> impl Iterator<Item = Layer<'_>> {
-        let sealed = self.sealed.iter().map(|table| Layer::Memory(table));
-        sealed.chain(self.files_with(prefix).map(|file| Layer::File(file)))
-    }
-
-    fn files_with(&self, prefix: Option<KeyHash>) -> impl Iterator<Item = &Arc<SortedFile>> {
-        if let Some(prefix) = prefix {
-            prefetch(self.files.iter().map(|file| file.touch_prefix(prefix)));
+    fn layers(&self, prefix: Option<Digest>) -> io::Result<impl Iterator<Item = Layer<'_>>> {
+        self.prefetch(prefix.as_slice());
+        let mut files = Vec::new();
+        for file in &self.files {
+            files.extend(file.matters_to(prefix)?.then_some(Layer::File(file)));
         }
-        self.files.iter().filter(move |file| file.may_matter_to(prefix))
+        Ok(self.sealed.iter().map(|table| Layer::Memory(table)).chain(files))
     }
 }
 
@@ -536,11 +542,8 @@ impl Shared {
     ) -> io::Result<Option<Arc<SortedFile>>> {
         let (number, scratch) = (self.next_number(), || self.scratch_file());
         let extractor = self.config.prefixes;
-        let rows_max: u64 = layers.iter().map(|layer| layer.rows_max()).sum();
-        let prefixes_max = layers.iter().map(|layer| layer.prefixes_max()).sum();
         let mut write = || {
-            let mut writer =
-                Writer::create(&*self.disk, number, &self.caches, &scratch, rows_max, extractor, prefixes_max)?;
+            let mut writer = Writer::create(&*self.disk, number, &self.caches, &scratch, extractor)?;
             let mut merge = Merge::new(layers.iter().copied(), (Bound::Unbounded, Bound::Unbounded), Way::Bulk)?;
             let mut bytes = 0;
             while merge.advance()? {
@@ -550,12 +553,12 @@ impl Shared {
                     bytes = 0;
                     look_up()?;
                 }
-                let hash = KeyHash::of(key);
-                if matches!(value, Value::Deleted) && !older.may_hold(hash) {
+                let digest = extractor.digest(key);
+                if matches!(value, Value::Deleted) && !older.may_hold(digest)? {
                     continue;
                 }
-                match newer.hide(key, hash)? {
-                    Hidden::No => writer.add(key, hash, value)?,
+                match newer.hide(key, digest)? {
+                    Hidden::No => writer.add(key, digest, value)?,
                     Hidden::ByRow => {}
                     Hidden::Within(span) => merge.pass(span)?,
                 }

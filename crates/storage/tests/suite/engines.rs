@@ -6,7 +6,7 @@ use std::sync::Arc;
 use storage::{DiskReserve, Engine, Kv, MemoryKv, PrefixExtractor, open_kv};
 
 pub(crate) const ENGINES: [Engine; 3] = [Engine::Lsm, Engine::Sled, Engine::Memory];
-/// Of the keys in these tests some have none, and of the deleted ranges some are within one.
+/// Of the keys in these tests some have none, some have no date, and of the deleted ranges some are within one.
 pub(crate) const PREFIXES: PrefixExtractor = PrefixExtractor {
     name: "tests",
     prefix_of: |key| match key {
@@ -15,6 +15,7 @@ pub(crate) const PREFIXES: PrefixExtractor = PrefixExtractor {
         [b'k', ..] => key.get(..5),
         _ => key.get(..2),
     },
+    date_of: |key| key.last().filter(|byte| **byte % 3 != 0).map(|byte| (*byte).into()),
     is_read_alone: |key| key.last().is_some_and(|byte| byte % 8 == 0),
 };
 

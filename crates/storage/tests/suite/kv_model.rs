@@ -152,8 +152,10 @@ fn so_do_files_with_rows_of_any_size() {
     let long = (any::<u8>(), lengths).prop_map(|(byte, len)| Bytes::from(vec![byte; len]));
     let ops = prop::collection::vec(op(prop_oneof![small(), long]), 0..24);
     let rounds = prop::collection::vec((ops, prop::collection::vec((any_scan(), key()), 24)), 1..12);
-    let outcome = runner(96).run(&rounds, |rounds| {
-        let config = LsmConfig { has_thread: false, prefixes: PREFIXES, ..LsmConfig::default() };
+    // No filter is held, only the second, or both.
+    let filter_bytes_max = prop::sample::select(vec![0, 8, 64]);
+    let outcome = runner(96).run(&(rounds, filter_bytes_max), |(rounds, filter_bytes_max)| {
+        let config = LsmConfig { has_thread: false, filter_bytes_max, prefixes: PREFIXES, ..LsmConfig::default() };
         let (disk, mut model) = (MemoryDisk::new(), Model::new());
         for (ops, reads) in rounds {
             let (kv, batch) = (LsmKv::open(Arc::new(disk.clone()), config).unwrap(), Batch { ops });

@@ -17,6 +17,7 @@ const CONFIG: LsmConfig = LsmConfig {
     memtable_bytes: 60_000,
     cache_bytes: 1 << 20,
     fence_cache_bytes: 0,
+    filter_bytes_max: 0,
     has_thread: false,
     prefixes: PREFIXES,
     reserve: DiskReserve::Automatic,

@@ -13,6 +13,7 @@ const OWNER: PrefixExtractor = PrefixExtractor {
     name: "owner",
     prefix_of: |key| key.get(..2).filter(|prefix| prefix[0] == b'r'),
     is_read_alone: |key| key.get(2) == Some(&ALONE),
+    ..PrefixExtractor::NONE
 };
 /// In the third byte of a key.
 const ALONE: u8 = 100;

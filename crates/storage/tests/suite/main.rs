@@ -8,6 +8,7 @@ mod engines;
 mod kv_conformance;
 mod kv_model;
 mod lsm_cleaning;
+mod lsm_dates;
 mod lsm_faults;
 mod lsm_fences;
 mod lsm_large_rows;

@@ -1,10 +1,10 @@
 //! A sorted file: rows in the order of their keys, written once and never changed.
 //!
 //! ```text
-//! blocks of rows ─▶ blocks of deleted ranges ─▶ prefix filter ─▶ index ─▶ footer
+//! blocks of rows ─▶ blocks of deleted ranges ─▶ second filter ─▶ index ─▶ footer
 //! footer: magic | index offset u64 | index length u64 | crc32c of the index u32 | of the footer u32
 //! ```
-//! The index has the [`Fences`] of rows and of ranges, and a filter of the keys. Both filters stay in memory.
+//! The index has the [`Fences`] of rows and of ranges, and the main filter. The two filters are its [`Summary`].
 //!
 //! A *large row* is a block by itself, and its fence is its whole key: only who wants its value reads it. A gap of one byte
 //! before the block says so. Versions that do not know of that pass over it, and leave none in their own files.
@@ -13,6 +13,7 @@ mod cursor;
 mod output;
 mod probe;
 mod spool;
+mod summary;
 mod writer;
 
 use std::io;
@@ -25,13 +26,15 @@ use quick_cache::sync::Cache;
 
 pub(super) use self::cursor::FileCursor;
 pub(super) use self::probe::{Item, Probe};
+pub(super) use self::spool::Scratch;
+use self::summary::Summary;
 pub(super) use self::writer::Writer;
 use super::LsmConfig;
 use super::block::{self, Block};
 use super::fences::{Fence, Fences, FencesBuilder, LeafCache, leaf_cache};
-use super::filter::{Filter, KeyHash};
+use super::filter::Home;
 use super::layer::{Found, Span, Way};
-use super::prefix::{PrefixExtractor, PrefixFilter};
+use super::prefix::{Digest, PrefixExtractor};
 use super::section::{Section, ensure};
 use crate::disk::{Disk, DiskFile, OpenMode};
 use crate::kv::KeyRange;
@@ -55,15 +58,21 @@ impl Weighter<(u64, u64), Arc<Block>> for BlockWeight {
 pub(super) struct Caches {
     blocks: Arc<BlockCache>,
     leaves: Arc<LeafCache>,
+    filter_bytes_max: usize,
 }
 
 impl Caches {
-    pub(super) fn new(&LsmConfig { cache_bytes, fence_cache_bytes, .. }: &LsmConfig) -> Self {
+    pub(super) fn new(&LsmConfig { cache_bytes, fence_cache_bytes, filter_bytes_max, .. }: &LsmConfig) -> Self {
         let blocks = cache_bytes as usize / block::BLOCK_BYTES;
         Self {
             blocks: Arc::new(Cache::with_weighter(blocks, cache_bytes, BlockWeight)),
             leaves: leaf_cache(fence_cache_bytes),
+            filter_bytes_max,
         }
+    }
+
+    fn home<'a>(&self, number: u64, file: &'a Arc<dyn DiskFile>) -> Home<'a> {
+        Home { number, file, held_bytes_max: self.filter_bytes_max }
     }
 }
 
@@ -80,8 +89,7 @@ pub(super) struct SortedFile {
     cache: Arc<BlockCache>,
     rows: Fences,
     ranges: Fences,
-    filter: Filter,
-    prefixes: Option<PrefixFilter>,
+    pub(super) summary: Summary,
 }
 
 pub(super) fn file_name(number: u64) -> String {
@@ -91,18 +99,15 @@ pub(super) fn file_name(number: u64) -> String {
 impl SortedFile {
     pub(super) fn open(disk: &dyn Disk, number: u64, caches: &Caches, extractor: PrefixExtractor) -> io::Result<Self> {
         let file = disk.open(&file_name(number), OpenMode::Existing)?;
-        let (mut opened, index_at) =
-            Self::read_index(file, number, caches).map_err(named(number, "its index cannot be read"))?;
-        if opened.blocks_end() != index_at {
-            let prefixes = PrefixFilter::read(&*opened.file, opened.blocks_end()..index_at);
-            let prefixes = prefixes.map_err(named(number, "its prefix filter cannot be read"))?;
-            opened.prefixes = prefixes.is_of(extractor).then_some(prefixes);
-        }
-        Ok(opened)
+        Self::read_index(file, number, caches, extractor).map_err(named(number, "its index cannot be read"))
     }
 
-    /// Also says where that begins.
-    fn read_index(file: Arc<dyn DiskFile>, number: u64, caches: &Caches) -> io::Result<(Self, u64)> {
+    fn read_index(
+        file: Arc<dyn DiskFile>,
+        number: u64,
+        caches: &Caches,
+        extractor: PrefixExtractor,
+    ) -> io::Result<Self> {
         let bytes = file.len()?;
         let footer_at = bytes.saturating_sub(FOOTER_BYTES as u64);
         let footer: [u8; FOOTER_BYTES] = Section::new(&*file, footer_at..bytes).array()?;
@@ -114,10 +119,8 @@ impl SortedFile {
         let (facts, _for_older_versions) = (Facts { bytes, rows: index.u64()? }, index.u64()?);
         let rows = FencesBuilder::new(number, &file, &caches.leaves, 0).read(&mut index)?;
         let ranges = FencesBuilder::new(number, &file, &caches.leaves, rows.blocks_end()).read(&mut index)?;
-        let filter = Filter::read(&mut index)?;
-        index.check(crc)?;
-        let cache = Arc::clone(&caches.blocks);
-        Ok((Self { number, facts, file, cache, rows, ranges, filter, prefixes: None }, offset))
+        let summary = Summary::read(caches.home(number, &file), extractor, ranges.blocks_end()..offset, (index, crc))?;
+        Ok(Self { number, facts, file, cache: Arc::clone(&caches.blocks), rows, ranges, summary })
     }
 
     /// The offset behind the last block. No file is without any.
@@ -125,60 +128,35 @@ impl SortedFile {
         self.ranges.blocks_end()
     }
 
-    /// Whether it may have rows with the prefix, or deleted ranges within it.
-    pub(super) fn may_hold_prefix(&self, prefix: KeyHash) -> bool {
-        self.prefixes.as_ref().is_none_or(|filter| filter.may_hold(prefix))
+    /// What its summary is asked for a read of a key, or for a scan within a prefix. None: it is looked into in any case.
+    fn question(&self, wanted: Option<Digest>) -> Option<Digest> {
+        wanted.filter(|wanted| !(wanted.is_prefix && self.summary.has_wide_ranges))
     }
 
-    /// Whether a scan within the prefix has to look into it. One that is within none has to look into all.
-    pub(super) fn may_matter_to(&self, prefix: Option<KeyHash>) -> bool {
-        self.has_wide_ranges() || prefix.is_none_or(|prefix| self.may_hold_prefix(prefix))
+    /// Whether that may find anything in it. A scan that is within no prefix has to look into all files.
+    pub(super) fn may_matter_to(&self, wanted: Option<Digest>) -> bool {
+        self.question(wanted).is_none_or(|digest| self.summary.may_hold(digest))
+    }
+
+    /// The same with a read, if need be.
+    pub(super) fn matters_to(&self, wanted: Option<Digest>) -> io::Result<bool> {
+        self.question(wanted).map_or(Ok(true), |digest| self.summary.ask(digest))
     }
 
     /// Whether a key with this prefix, or without any, may be in one of its deleted ranges.
-    fn may_hide(&self, prefix: Option<KeyHash>) -> bool {
-        !self.ranges.is_empty() && (self.has_wide_ranges() || prefix.is_some_and(|prefix| self.may_hold_prefix(prefix)))
-    }
-
-    fn has_wide_ranges(&self) -> bool {
-        self.prefixes.as_ref().is_none_or(|filter| filter.has_wide_ranges)
-    }
-
-    /// For the size of a filter.
-    pub(super) fn prefixes_max(&self) -> u64 {
-        self.prefixes.as_ref().map_or(self.facts.rows, |filter| filter.count)
-    }
-
-    pub(super) fn may_hold(&self, key: KeyHash) -> bool {
-        self.filter.may_hold(key)
-    }
-
-    pub(super) fn prefetch(&self, keys: &[KeyHash]) {
-        self.filter.prefetch(keys);
-    }
-
-    /// For who is going to ask many files: see [`Filter::touch`].
-    pub(super) fn touch_key(&self, key: KeyHash) -> u64 {
-        self.filter.touch(key)
-    }
-
-    pub(super) fn touch_prefix(&self, prefix: KeyHash) -> u64 {
-        self.prefixes.as_ref().map_or(0, |filter| filter.touch(prefix))
+    fn may_hide(&self, prefix: Option<Digest>) -> bool {
+        !self.ranges.is_empty() && self.summary.may_hide(prefix)
     }
 
     /// Of the one block that may have a row with the key.
-    fn fence_of(&self, key: &[u8], hash: KeyHash) -> io::Result<Option<Fence>> {
-        if self.may_hold(hash)
-            && let Some(at) = self.rows.of(key)?
-        {
-            return Ok(Some(self.rows.at(at)?).filter(|fence| fence.may_hold(key)));
-        }
-        Ok(None)
+    fn fence_of(&self, key: &[u8]) -> io::Result<Option<Fence>> {
+        let fence = self.rows.of(key)?.map(|at| self.rows.at(at)).transpose()?;
+        Ok(fence.filter(|fence| fence.may_hold(key)))
     }
 
-    /// Those for which [`Self::read_ahead`] would wait. False if there are none.
-    pub(super) fn read_fences_ahead(&self, key: &[u8]) -> bool {
-        self.rows.read_ahead(key)
+    /// That for which [`Self::matters_to`] and [`Self::read_ahead`] would wait. False if there is nothing.
+    pub(super) fn read_index_ahead(&self, key: &[u8], wanted: Option<Digest>) -> bool {
+        self.question(wanted).is_some_and(|digest| self.summary.read_ahead(digest)) | self.rows.read_ahead(key)
     }
 
     /// The block at which a read from this key on begins, unless that is the large row of another key. Errors are left to the read.
@@ -196,17 +174,19 @@ impl SortedFile {
     pub(super) fn find<T>(
         &self,
         key: &[u8],
-        hash: KeyHash,
-        prefix: Option<KeyHash>,
+        digest: Digest,
+        prefix: Option<Digest>,
         take: impl FnOnce(Found<'_>) -> T,
     ) -> io::Result<T> {
-        if let Some(fence) = self.fence_of(key, hash)?
+        if self.summary.may_hold_row(digest, || prefix)
+            && self.summary.ask(digest)?
+            && let Some(fence) = self.fence_of(key)?
             && let block = self.block(&fence, true)?
             && let Some(at) = block.find(key)
         {
             return Ok(take(block.row(at).1.map_or(Found::Deleted, Found::Value)));
         }
-        let is_deleted = self.may_hide(prefix) && self.span(key)?.is_deleted;
+        let is_deleted = self.may_hide(prefix) && self.matters_to(prefix)? && self.span(key)?.is_deleted;
         Ok(take(if is_deleted { Found::Deleted } else { Found::Nothing }))
     }
 
@@ -298,9 +278,10 @@ pub(super) fn damaged(number: u64, reason: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("{}: {reason}", file_name(number)))
 }
 
-/// For the errors of a [`Section`].
+/// For the errors of a [`Section`], which say nothing.
 fn named(number: u64, reason: &str) -> impl Fn(io::Error) -> io::Error {
-    move |error| if error.kind() == io::ErrorKind::InvalidData { damaged(number, reason) } else { error }
+    let is_bare = |error: &io::Error| error.kind() == io::ErrorKind::InvalidData && error.get_ref().is_none();
+    move |error| if is_bare(&error) { damaged(number, reason) } else { error }
 }
 
 #[cfg(test)]
@@ -332,8 +313,11 @@ mod tests {
     fn a_file_from_before_prefix_filters_is_read_for_any_prefix() {
         let file = recorded(include_bytes!("../../../testdata/without-prefix-filter.sst"));
         assert!(large(&file.rows).is_empty());
-        assert!(file.may_hold_prefix(KeyHash::of(b"any")));
+        assert!(file.summary.may_hold(PrefixExtractor::NONE.of_prefix(b"any")));
         let key = [0xF1, 0, 2];
-        assert!(file.find(&key, KeyHash::of(&key), None, |found| matches!(found, Found::Value(_))).unwrap());
+        assert!(
+            file.find(&key, PrefixExtractor::NONE.digest(&key), None, |found| matches!(found, Found::Value(_)))
+                .unwrap()
+        );
     }
 }

@@ -8,14 +8,13 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use super::file::{Probe, SortedFile};
-use super::filter::KeyHash;
 use super::layer::{Span, Way};
-use super::prefix::PrefixExtractor;
+use super::prefix::{Digest, PrefixExtractor};
 
 /// Some of the files above those that are looked at. Asked for ascending keys, it reads no block twice.
 pub(super) struct Newer<'a> {
     probes: Vec<Probe<'a>>,
-    extractor: PrefixExtractor,
+    pub(super) extractor: PrefixExtractor,
     /// Of the last deleted range that has hidden a row, and most often hides the next.
     span: Option<Span>,
 }
@@ -32,12 +31,12 @@ impl<'a> Newer<'a> {
     }
 
     /// Exact: a filter can spare a read here, but never cost a row.
-    pub(super) fn hide(&mut self, key: &[u8], hash: KeyHash) -> io::Result<Hidden<'_>> {
+    pub(super) fn hide(&mut self, key: &[u8], digest: Digest) -> io::Result<Hidden<'_>> {
         self.span.take_if(|span| !span.holds(key));
         if self.span.is_none() && !self.probes.is_empty() {
             let prefix = self.extractor.of_key(key);
             for probe in &mut self.probes {
-                if probe.has_row(key, hash)? {
+                if probe.has_row(key, digest)? {
                     return Ok(Hidden::ByRow);
                 }
                 self.span = probe.range_around(key, prefix)?;
@@ -60,15 +59,22 @@ pub(super) struct Older<'a> {
 }
 
 impl Older<'_> {
-    pub(super) fn may_hold(self, key: KeyHash) -> bool {
-        self.files.iter().any(|file| file.may_hold(key))
+    /// A row with the key, or any with the prefix.
+    pub(super) fn may_hold(self, digest: Digest) -> io::Result<bool> {
+        // Retention removes what the oldest has.
+        for file in self.files.iter().rev() {
+            if if self.may_read { file.summary.ask(digest)? } else { file.summary.may_hold(digest) } {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Any row in `start <= key < end`.
     pub(super) fn may_hold_between(self, start: &[u8], end: &[u8]) -> io::Result<bool> {
         let bounds = (Bound::Included(start), Bound::Excluded(end));
         if let Some(prefix) = self.extractor.of_range(bounds) {
-            return Ok(self.files.iter().any(|file| file.may_hold_prefix(prefix)));
+            return self.may_hold(prefix);
         }
         // Such ranges are rare, and worth a read: a file that has one is asked by every scan.
         for file in self.files {

@@ -70,21 +70,6 @@ pub(super) enum Layer<'a> {
 }
 
 impl<'a> Layer<'a> {
-    pub(super) fn rows_max(self) -> u64 {
-        match self {
-            Self::Memory(table) => table.rows().len() as u64,
-            Self::File(file) => file.facts.rows,
-        }
-    }
-
-    /// Those in memory are not counted, which would read each key once more.
-    pub(super) fn prefixes_max(self) -> u64 {
-        match self {
-            Self::Memory(table) => (table.rows().len() + table.ranges().len()) as u64,
-            Self::File(file) => file.prefixes_max(),
-        }
-    }
-
     fn span(self, key: &[u8]) -> io::Result<Span> {
         match self {
             Self::Memory(table) => Ok(table.span(key)),

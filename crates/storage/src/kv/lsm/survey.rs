@@ -12,7 +12,6 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::compaction::Size;
 use super::file::{Item, Probe, SortedFile};
-use super::filter::KeyHash;
 use super::garbage::{Hidden, Newer, Older};
 use super::prefix::PrefixExtractor;
 
@@ -105,7 +104,7 @@ fn draw(file: &SortedFile, failure: &mut Option<io::Error>) -> Vec<Drawn> {
 /// `older` only if they are to be asked.
 fn is_garbage(item: &Item, newer: &mut Newer<'_>, older: Option<Older<'_>>) -> io::Result<bool> {
     let hides_nothing = match (item, older) {
-        (Item::Deletion { key }, Some(older)) => !older.may_hold(KeyHash::of(key)),
+        (Item::Deletion { key }, Some(older)) => !older.may_hold(older.extractor.digest(key))?,
         (Item::Range { start, end }, Some(older)) => !older.may_hold_between(start, end)?,
         _ => false,
     };
@@ -114,5 +113,6 @@ fn is_garbage(item: &Item, newer: &mut Newer<'_>, older: Option<Older<'_>>) -> i
 
 fn is_hidden(item: &Item, newer: &mut Newer<'_>) -> io::Result<bool> {
     let (Item::Value { key } | Item::Deletion { key }) = item else { return Ok(false) };
-    Ok(!matches!(newer.hide(key, KeyHash::of(key))?, Hidden::No))
+    let digest = newer.extractor.digest(key);
+    Ok(!matches!(newer.hide(key, digest)?, Hidden::No))
 }

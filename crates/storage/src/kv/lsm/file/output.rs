@@ -34,6 +34,13 @@ impl Output {
         Ok(())
     }
 
+    /// Some of the bytes of one earlier [`Self::put`].
+    pub(super) fn replace(&mut self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        let Some(start) = offset.checked_sub(self.at) else { return self.file.write_at(offset, bytes) };
+        self.held[start as usize..][..bytes.len()].copy_from_slice(bytes);
+        Ok(())
+    }
+
     pub(super) fn write_if_due(&mut self) -> io::Result<()> {
         if self.held.len() < PIECE_BYTES {
             return Ok(());

@@ -1,4 +1,5 @@
 //! Single looks into a file, for who cares about its garbage. They read no large row, and put no block of rows into the cache.
+//! Nor do they read a filter: a merge would do so for each row, and the blocks come in order.
 
 use std::io;
 use std::sync::Arc;
@@ -6,8 +7,8 @@ use std::sync::Arc;
 use super::SortedFile;
 use crate::kv::lsm::block::Block;
 use crate::kv::lsm::fences::Fence;
-use crate::kv::lsm::filter::KeyHash;
 use crate::kv::lsm::layer::Span;
+use crate::kv::lsm::prefix::Digest;
 
 pub(in crate::kv::lsm) struct Probe<'a> {
     file: &'a SortedFile,
@@ -31,15 +32,18 @@ impl<'a> Probe<'a> {
     }
 
     /// A value or a deletion.
-    pub(in crate::kv::lsm) fn has_row(&mut self, key: &[u8], hash: KeyHash) -> io::Result<bool> {
-        match self.file.fence_of(key, hash)? {
+    pub(in crate::kv::lsm) fn has_row(&mut self, key: &[u8], digest: Digest) -> io::Result<bool> {
+        if !self.file.summary.may_hold(digest) {
+            return Ok(false);
+        }
+        match self.file.fence_of(key)? {
             Some(fence) => Ok(fence.is_large || self.block(&fence)?.find(key).is_some()),
             None => Ok(false),
         }
     }
 
     /// The deleted range in which the key is.
-    pub(in crate::kv::lsm) fn range_around(&mut self, key: &[u8], prefix: Option<KeyHash>) -> io::Result<Option<Span>> {
+    pub(in crate::kv::lsm) fn range_around(&mut self, key: &[u8], prefix: Option<Digest>) -> io::Result<Option<Span>> {
         if !self.file.may_hide(prefix) || self.gap.as_ref().is_some_and(|gap| gap.holds(key)) {
             return Ok(None);
         }

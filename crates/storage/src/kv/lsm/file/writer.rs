@@ -1,18 +1,18 @@
 //! Writes a file from its first row to its last range.
 
 use std::io;
-use std::ops::{Bound, Range};
+use std::ops::Range;
 use std::sync::Arc;
 
 use super::output::{Index, Output};
 use super::spool::{Scratch, Spool};
+use super::summary::SummaryBuilder;
 use super::{Caches, Facts, SortedFile, file_name, named};
 use crate::disk::{Disk, OpenMode};
 use crate::kv::lsm::block::{self, BLOCK_BYTES, SMALL_BLOCK_BYTES};
 use crate::kv::lsm::fences::{Fences, FencesBuilder, separator};
-use crate::kv::lsm::filter::{Filter, KeyHash};
 use crate::kv::lsm::layer::Value;
-use crate::kv::lsm::prefix::{PrefixExtractor, PrefixFilter};
+use crate::kv::lsm::prefix::{Digest, PrefixExtractor};
 
 /// Of a value. One that fills a block by itself gains next to nothing by being compressed with its neighbours.
 const LARGE_BYTES_MIN: usize = BLOCK_BYTES;
@@ -33,24 +33,18 @@ pub(in crate::kv::lsm) struct Writer<'a> {
     rows: Listed,
     /// Once there is a deleted range, no row follows.
     ranges: Option<Listed>,
-    filter: Filter,
-    /// Of the block's rows. A large filter is not in the processor's cache: added together, they wait for memory once.
-    hashes: Vec<KeyHash>,
     extractor: PrefixExtractor,
-    prefixes: PrefixFilter,
+    summary: SummaryBuilder<'a>,
     facts: Facts,
 }
 
 impl<'a> Writer<'a> {
-    /// For up to `rows_max` rows with `prefixes_max` prefixes.
     pub(in crate::kv::lsm) fn create(
         disk: &dyn Disk,
         number: u64,
         caches: &'a Caches,
         scratch: Scratch<'a>,
-        rows_max: u64,
         extractor: PrefixExtractor,
-        prefixes_max: u64,
     ) -> io::Result<Self> {
         let out = Output::new(disk.open(&file_name(number), OpenMode::CreateNew)?);
         let rows = Listed::new(number, &out, caches);
@@ -66,27 +60,27 @@ impl<'a> Writer<'a> {
             deletions: 0,
             rows,
             ranges: None,
-            filter: Filter::new(rows_max),
-            hashes: Vec::new(),
             extractor,
-            prefixes: PrefixFilter::new(extractor, prefixes_max),
+            summary: SummaryBuilder::new(extractor, scratch),
             facts: Facts::default(),
         })
     }
 
     /// Keys ascend. A deletion hides what older files hold.
-    pub(in crate::kv::lsm) fn add(&mut self, key: &[u8], hash: KeyHash, value: Value<'_>) -> io::Result<()> {
+    pub(in crate::kv::lsm) fn add(&mut self, key: &[u8], digest: Digest, value: Value<'_>) -> io::Result<()> {
+        self.summary.add_row(key, digest)?;
+        self.facts.rows += 1;
         let value = match value {
             Value::Deleted => None,
             Value::Bytes(value) if value.len() < LARGE_BYTES_MIN => Some(value),
             Value::Bytes(value) => {
-                let begin = self.begin_large(key, hash)?;
+                let begin = self.begin_large(key)?;
                 block::push_row(&mut self.raw, key, Some(value));
                 block::close(&self.raw, &mut self.out.held);
                 return self.add_fence(begin);
             }
             Value::Large(value) => {
-                let begin = self.begin_large(key, hash)?;
+                let begin = self.begin_large(key)?;
                 value.copy_block(&mut self.out.held)?;
                 return self.add_fence(begin);
             }
@@ -99,26 +93,18 @@ impl<'a> Writer<'a> {
             (self.from, self.is_small) = (from, false);
         }
         self.is_small |= is_alone;
-        self.note(key, hash);
         self.last = block::push_row(&mut self.raw, key, value);
         self.deletions += u64::from(value.is_none());
         Ok(())
     }
 
     /// Says where its block begins.
-    fn begin_large(&mut self, key: &[u8], hash: KeyHash) -> io::Result<u64> {
+    fn begin_large(&mut self, key: &[u8]) -> io::Result<u64> {
         self.end_block()?;
         self.from = key.into();
-        self.note(key, hash);
         // The gap that marks it.
         self.out.held.push(0);
         Ok(self.out.offset())
-    }
-
-    fn note(&mut self, key: &[u8], hash: KeyHash) {
-        self.hashes.push(hash);
-        self.prefixes.add_row(self.extractor.of_key(key));
-        self.facts.rows += 1;
     }
 
     /// No block is being filled only at the beginning, and behind a large row.
@@ -135,7 +121,7 @@ impl<'a> Writer<'a> {
         if self.raw.is_empty() {
             self.from = start.into();
         }
-        self.prefixes.add_range(self.extractor.of_range((Bound::Included(start), Bound::Excluded(end))));
+        self.summary.add_range(start, end)?;
         block::push_row(&mut self.raw, start, Some(end));
         self.deletions += 1;
         if self.raw.len() >= BLOCK_BYTES { self.end_block() } else { Ok(()) }
@@ -148,29 +134,20 @@ impl<'a> Writer<'a> {
             return Ok(None);
         }
         let ranges = self.ranges.take().unwrap_or_else(|| Listed::new(self.number, &self.out, self.caches));
-        let Self { number, mut out, rows, mut filter, mut prefixes, facts, .. } = self;
-        filter.fit(facts.rows);
-        prefixes.fit();
-        prefixes.pieces().try_for_each(|piece| out.put(&piece))?;
+        let Self { number, mut out, rows, summary, facts, caches, .. } = self;
+        let file = Arc::clone(&out.file);
+        let home = caches.home(number, &file);
+        let summary = summary.write_second(home, &mut out)?;
         let mut index = Index::new(&mut out);
         index.put(&facts.rows.to_le_bytes())?;
         // Older versions merge by this guess of the rows that would go for the file's sake. A node may go back to one.
         index.put(&(2 * self.deletions).to_le_bytes())?;
         let lost = named(number, "its fences were damaged while it was written");
         let (rows, ranges) = (rows.write(&mut index).map_err(&lost)?, ranges.write(&mut index).map_err(&lost)?);
-        filter.pieces().try_for_each(|piece| index.put(&piece))?;
+        let summary = summary.write_main(home, &mut index)?;
         index.put_footer()?;
-        let (facts, cache) = (Facts { bytes: out.offset(), ..facts }, Arc::clone(&self.caches.blocks));
-        Ok(Some(SortedFile {
-            number,
-            facts,
-            file: out.finish()?,
-            cache,
-            rows,
-            ranges,
-            filter,
-            prefixes: Some(prefixes),
-        }))
+        let (facts, cache) = (Facts { bytes: out.offset(), ..facts }, Arc::clone(&caches.blocks));
+        Ok(Some(SortedFile { number, facts, file: out.finish()?, cache, rows, ranges, summary }))
     }
 
     fn end_block(&mut self) -> io::Result<()> {
@@ -185,9 +162,6 @@ impl<'a> Writer<'a> {
     /// Of the last block, which begins there.
     fn add_fence(&mut self, begin: u64) -> io::Result<()> {
         self.raw.clear();
-        self.filter.add_all(&self.hashes);
-        self.hashes.clear();
-        self.prefixes.end_block();
         let len = u32::try_from(self.out.offset() - begin).map_err(io::Error::other)?;
         let Listed { fences, spool } = self.ranges.as_mut().unwrap_or(&mut self.rows);
         spool.push(fences.push(&self.from, begin, len), self.scratch)?;
