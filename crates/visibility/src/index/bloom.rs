@@ -65,6 +65,10 @@ fn scaled(hash: u32, end: u32) -> u32 {
 
 /// The pieces of its filter; none if it has too many values.
 pub(super) fn of(segment: &Segment) -> Vec<Bytes> {
+    up_to(KEYS_MAX, segment)
+}
+
+pub(super) fn up_to(keys_max: usize, segment: &Segment) -> Vec<Bytes> {
     let mut keys = Vec::new();
     for (name, column) in &segment.texts {
         let key = Key::in_column(name);
@@ -76,7 +80,7 @@ pub(super) fn of(segment: &Segment) -> Vec<Bytes> {
                 Some(_) => {}
                 None => keys.push(key(entry)),
             }
-            if keys.len() > KEYS_MAX {
+            if keys.len() > keys_max {
                 return Vec::new();
             }
         }

@@ -5,6 +5,7 @@
 //! while: where its runs are is then only in the store. See `docs/rfd/0049-resting-segments.md`.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::runs::{RunName, Runs};
 use super::shelf::{Shelf, Stored};
@@ -122,9 +123,14 @@ impl Part {
         if zones.is_empty() {
             return table.zones.is_empty();
         }
-        filter.narrow(&table, &mut zones, turn).await;
+        let was_asked = AtomicBool::new(false);
+        let note = &|_| {
+            was_asked.store(true, Ordering::Relaxed);
+            true
+        };
+        filter.narrow(&Zones { may_have: note, ..table }, &mut zones, turn).await;
         // Only now, since a later condition may have spared the read.
-        if !zones.is_empty() {
+        if !zones.is_empty() && was_asked.into_inner() {
             let may_have = &|key| shelf.may_have(&self.stored, key);
             filter.narrow(&Zones { may_have, ..table }, &mut zones, turn).await;
         }

@@ -397,6 +397,17 @@ async fn view(index: &Index) -> View {
     index.view("one", &mut Turn::new()).await.expect("memory gives it").expect("it is complete")
 }
 
+/// Their records, in the store.
+fn change_segments(kv: &MemoryKv, change: impl Fn(&mut api::internal::IndexSegment)) {
+    let mut batch = Batch::default();
+    for (key, record) in kv.scan(&Scan::prefix(vec![0xF2, 1], usize::MAX)).expect("memory gives it") {
+        let mut record = Message::decode(record).expect("a segment");
+        change(&mut record);
+        batch.put(key, record.encode_to_vec());
+    }
+    kv.write(batch).expect("memory takes it");
+}
+
 /// A complete index with heads of four rows.
 struct Small {
     rows: Arc<Stored>,

@@ -126,9 +126,9 @@ impl Index {
         };
         let rows = &*self.inner.rows;
         let documents = head.iter().filter_map(|(_, row)| row.document_once(rows));
-        let mut part = Part::new(self.inner.shelf.put(id, &namespace_id, &Segment::of(&namespace_id, documents))?);
-        let mut batch = Batch::default();
-        Shelf::place(&mut batch, &part.stored);
+        let (stored, runs) = self.inner.shelf.put(id, &namespace_id, &Segment::of(&namespace_id, documents))?;
+        let (mut batch, mut changed) = (Batch::default(), Vec::new());
+        Shelf::place(&mut batch, &stored);
         let mut state = self.locked();
         for (key, sealed) in head {
             let space = state.spaces.get(&namespace_id);
@@ -136,9 +136,11 @@ impl Index {
             if now.is_some_and(|now| Arc::ptr_eq(&now.row, &sealed)) {
                 state.leave_head(&namespace_id, &key);
             } else if let Some(run) = rows.run(&key) {
-                part.outdate_run(RunName::from(&run)).expect("a new segment is awake");
+                changed.extend(runs.find(RunName::from(&run)));
             }
         }
+        let mut part = Part::new((stored, runs));
+        changed.into_iter().for_each(|row| part.outdate(row));
         state.spaces.change(&namespace_id, |space| space.parts.push(part));
         state.write_down(&mut batch);
         drop(state);

@@ -72,6 +72,15 @@ async fn a_start_wakes_only_those_whose_runs_have_changed() {
     assert_eq!((small.count().await, resting(&small)), (11, vec![true, false, true]));
 }
 
+#[tokio::test]
+async fn those_of_an_older_version_do_not_tell_their_time_and_are_asked_for_every_run() {
+    let small = filled();
+    change_segments(&small.rows.kv, |record| record.run_ids = None);
+    remove(&small, &[run(1, 0)]);
+    let small = restarted(&small);
+    assert_eq!((small.count().await, resting(&small)), (11, vec![false; 3]));
+}
+
 #[test]
 fn others_run_between_two_that_a_query_wakes() {
     let small = restarted(&filled());

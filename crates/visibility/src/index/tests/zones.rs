@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use super::narrow::{condition, documents, filter, matching};
 use super::*;
 use crate::document::Document;
+use crate::index::bloom;
 use crate::index::part::Part;
 use crate::index::segment::{Segment, Times};
 use crate::list::by_key;
@@ -94,6 +95,28 @@ fn values_in_no_order_are_found_and_few_others_pass() {
     assert!(passing(1) < 12_000 / 200, "{}", passing(1));
     assert!(may_match(&kept, "Size = 4.0") && may_match(&kept, "Size != 1"));
     assert!(!may_match(&kept, "Color = 'all'"), "that is of another column");
+}
+
+#[test]
+fn a_segment_may_have_any_value_if_it_has_too_many_for_a_filter_or_that_is_lost() {
+    const MISSING: &str = "WorkflowId = 'w-17x'";
+    let (documents, _) = documents(&Dice(SeededEntropy::new(5)));
+    let (segment, kv) = (Segment::of("one", documents[..100].iter().map(Cow::Borrowed)), Arc::new(MemoryKv::new()));
+    assert_eq!([100, 10_000].map(|keys_max| bloom::up_to(keys_max, &segment).len()), [0, 1]);
+    let shelf = || Shelf::new(Arc::clone(&kv) as _, 0, Sizes { zoned_rows_min: 0, piece_bytes: 1000 });
+    let kept = Kept { shelf: shelf(), part: Part::new(shelf().put(1, "one", &segment).expect("memory takes it")) };
+    assert!(!may_match(&kept, MISSING));
+
+    let mut batch = Batch::default();
+    Shelf::place(&mut batch, &kept.part.stored);
+    kv.write(batch).expect("memory takes it");
+    change_segments(&kv, |record| record.columns.last_mut().expect("its filter").pieces = 0);
+    shelf().note_complete().expect("memory takes it");
+    let (stored, _) = shelf().segments().expect("memory gives it").into_iter().flatten().next().expect("that one");
+    assert!(may_match(&Kept { shelf: shelf(), part: Part::kept(stored, None) }, MISSING));
+
+    kept.shelf.remove(&kept.part.stored).expect("memory takes it");
+    assert!(may_match(&kept, MISSING));
 }
 
 #[test]
