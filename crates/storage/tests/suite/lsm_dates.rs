@@ -122,15 +122,19 @@ fn a_deletion_leaves_nothing_if_no_file_has_its_prefix() {
 
 #[test]
 fn ranges_are_read_only_for_keys_whose_prefix_has_some() {
-    let (disk, [_, kv]) = filled();
+    let disk = MemoryDisk::new();
+    let kv = open(&disk, PREFIXES);
+    fill(&kv, RECORDED);
     let flush = |start: Vec<u8>, end: Vec<u8>| {
         write(&kv, |batch| batch.delete_range(start, end));
         write(&kv, |batch| batch.put(vec![CHORE, 1, 0], "value"));
         kv.checkpoint().unwrap();
     };
-    write(&kv, |batch| batch.put(vec![CHORE, 210, 0], "value"));
-    kv.checkpoint().unwrap();
-    flush(vec![DATED, 100], vec![DATED, 101]);
+    write(&kv, |batch| [b'a', CHORE].into_iter().for_each(|kind| batch.put(vec![kind, 210, 0], "value")));
+    // With others, or it would be cleaned away before the last read.
+    fill(&kv, 200..240);
+    // Before the key, or the fences would tell enough.
+    flush(vec![b'a', 210], vec![b'a', 211]);
     let before = disk.reads();
     assert!(kv.get(&[CHORE, 210, 0]).unwrap().is_some());
     assert_eq!(disk.reads() - before, 2, "its filter and its block");
@@ -164,6 +168,10 @@ fn a_filter_that_decays_while_its_file_is_open_is_not_believed() {
     for error in [kv.get(&[DATED, 100, 0]).unwrap_err(), kv.scan(&Scan::prefix(vec![DATED, 100], 1)).unwrap_err()] {
         assert!(matches!(error, KvError::Damaged(_)) && error.to_string().contains("its filter at"), "{error}");
     }
+    // A flush does not read it, and so does not end the node.
+    write(&kv, |batch| batch.delete(vec![DATED, 100, 0]));
+    kv.checkpoint().unwrap();
+    assert_eq!(kv.get(&[DATED, 100, 0]).unwrap(), None);
 }
 
 /// A store of that one file.
