@@ -115,7 +115,7 @@ pub(crate) fn run_prefix(table: Table, run: &RunKey) -> Vec<u8> {
 /// batch job has, or what is to be done in one cell. A new leader looks for that in every cell, and old files have next to none.
 pub const PREFIXES: PrefixExtractor = PrefixExtractor { name: "executions-2", prefix_of, date_of, is_read_alone };
 
-/// Retention reads a CURRENT row for each run that it removes, and each pass over wake-ups a few in every cell and file.
+/// Retention reads a CURRENT row for each run that it removes, and each read of wake-ups a few in every file.
 fn is_read_alone(key: &[u8]) -> bool {
     [Table::Current, Table::Timer, Table::Retention].into_iter().any(|table| split(key, table).is_some())
 }
@@ -155,9 +155,9 @@ fn date_of(key: &[u8]) -> Option<u64> {
     take_raw_id(&mut rest)?;
     take_raw_id(&mut rest)?;
     let (UUID, run_id) = take_raw_id(&mut rest)? else { return None };
-    // One of version 7 begins with 48 bits of time.
-    let front = u64::from_be_bytes(*run_id.first_chunk()?);
-    ((front >> 12) & 0xF == 7).then_some(front >> 16)
+    let run_id = uuid::Uuid::from_slice(run_id).ok()?;
+    // It begins with 48 bits of time. `get_timestamp` would make seconds of them, for each key of each write.
+    (run_id.get_version_num() == 7).then_some(run_id.as_u64_pair().0 >> 16)
 }
 
 /// The key behind every key that begins with `prefix`.

@@ -19,7 +19,7 @@ use super::output::{Index, Output};
 use super::{Scratch, named};
 use crate::kv::lsm::filter::{Filter, FilterBuilder, Home, LINE_BYTES};
 use crate::kv::lsm::prefix::{Digest, PrefixExtractor};
-use crate::kv::lsm::section::Section;
+use crate::kv::lsm::section::{Section, ensure};
 
 /// Of the id, for each thing that the second filter has been.
 const SEED_OF_PREFIXES: u64 = 0;
@@ -63,6 +63,7 @@ impl Summary {
         between: Range<u64>,
         (mut index, crc): (Section<'_>, u32),
     ) -> io::Result<Self> {
+        ensure(between.start <= between.end)?;
         let second =
             if between.is_empty() { Ok((Second::Nothing, true)) } else { Second::read(home, extractor, between) };
         // Without dates every new key asks it.
@@ -246,5 +247,29 @@ impl SummaryEnd<'_> {
             second,
             has_wide_ranges,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Disk as _, MemoryDisk, OpenMode};
+
+    #[test]
+    fn blocks_that_end_within_the_index_are_refused() {
+        let file = MemoryDisk::new().open("file", OpenMode::CreateNew).unwrap();
+        let (home, main) = (Home { number: 1, file: &file, held_bytes_max: 0 }, [0; LINE_BYTES]);
+        file.write_at(0, &main).unwrap();
+        let is_read = [0, 1].map(|blocks_end| {
+            let index = (Section::new(&*file, 0..LINE_BYTES as u64), crc32c::crc32c(&main));
+            Summary::read(home, PrefixExtractor::NONE, Range { start: blocks_end, end: 0 }, index).is_ok()
+        });
+        assert_eq!(is_read, [true, false]);
+    }
+
+    /// With another one, what files on disks have deleted would come back.
+    #[test]
+    fn the_entry_for_ranges_stays() {
+        assert_eq!(of_ranges(PrefixExtractor::NONE.of_prefix(b"")), 0xD2F9_7FFA_C72C_6B3D);
     }
 }
