@@ -15,6 +15,7 @@ use std::time::Duration;
 pub use cold::blocking;
 pub use memory::MemoryDisk;
 
+use self::cold::Misses;
 use crate::space::{Directory, Space, Volume};
 
 /// Zeros are written in pieces of this size when a file is extended. One page: Linux caches a file in pieces as large as
@@ -41,6 +42,8 @@ pub trait Disk: Volume {
     fn remove(&self, name: &str) -> io::Result<()>;
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
     fn sync_dir(&self) -> io::Result<()>;
+    /// Asked once for each read that can be foreseen, before any [`DiskFile::read_ahead`]. No, while its files seem to be in memory.
+    fn wants_announcement(&self) -> bool;
     /// How long a simulated device takes to sync. A real one just takes its time.
     fn simulated_sync_latency(&self) -> Duration {
         Duration::ZERO
@@ -68,6 +71,7 @@ pub trait DiskFile: Send + Sync + 'static {
 #[derive(Debug)]
 pub struct RealDisk {
     root: PathBuf,
+    misses: Arc<Misses>,
     _lock: File,
 }
 
@@ -90,7 +94,7 @@ impl RealDisk {
         }
         // No wait is a number, too.
         drop(metrics::STORE_COLD_READ_SECONDS.meter([]));
-        Ok(Self { root: path.to_owned(), _lock: lock })
+        Ok(Self { root: path.to_owned(), misses: Arc::default(), _lock: lock })
     }
 }
 
@@ -101,7 +105,7 @@ impl Disk for RealDisk {
         if mode == OpenMode::CreateNew {
             options.create_new(true);
         }
-        Ok(Arc::new(RealFile { file: options.open(self.root.join(name))? }))
+        Ok(Arc::new(RealFile { file: options.open(self.root.join(name))?, misses: Arc::clone(&self.misses) }))
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
@@ -130,6 +134,10 @@ impl Disk for RealDisk {
     fn sync_dir(&self) -> io::Result<()> {
         File::open(&self.root)?.sync_all()
     }
+
+    fn wants_announcement(&self) -> bool {
+        self.misses.take_announcement()
+    }
 }
 
 impl Volume for RealDisk {
@@ -144,13 +152,14 @@ impl Volume for RealDisk {
 
 struct RealFile {
     file: File,
+    misses: Arc<Misses>,
 }
 
 impl DiskFile for RealFile {
     fn read_at(&self, offset: u64, buf: &mut [u8]) -> io::Result<usize> {
         let mut done = 0;
         while done < buf.len() {
-            match cold::read_at(&self.file, offset + done as u64, &mut buf[done..]) {
+            match self.misses.read_at(&self.file, offset + done as u64, &mut buf[done..]) {
                 Ok(0) => break,
                 Ok(read) => done += read,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
@@ -161,7 +170,7 @@ impl DiskFile for RealFile {
     }
 
     fn read_ahead(&self, offset: u64, len: u64) {
-        cold::read_ahead(&self.file, offset, len);
+        self.misses.read_ahead(&self.file, offset, len);
     }
 
     fn write_at(&self, offset: u64, data: &[u8]) -> io::Result<()> {

@@ -212,7 +212,7 @@ pub trait Kv: Send + Sync + 'static {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, KvError>;
     /// Each page is a point in time; two pages in a row are not, a snapshot is.
     fn scan(&self, scan: &Scan) -> Result<Pairs, KvError>;
-    /// Has the device begin what a read would wait for. No answer depends on it. In a large store a part of that is only
+    /// Has the device begin what a read would wait for, if any has of late. No answer depends on it. In a large store a part of that is only
     /// begun eight calls later, so that callers should be sixteen ahead.
     fn read_ahead(&self, ahead: Ahead<'_>);
     /// Whether there is room for writes. There is none while they have outrun the device: who can waits, and asks again,

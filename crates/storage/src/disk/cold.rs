@@ -6,23 +6,58 @@
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-pub(super) use self::system::read_ahead;
+/// So many more reads are announced for each that the page cache could not answer. They cost about what a slow device does once.
+const ANNOUNCEMENTS_PER_MISS: u32 = 128;
+const ANNOUNCEMENTS_MAX: u32 = 1 << 16;
+/// One of so many announced places is looked at: where all are read ahead in time, no read would ever miss.
+const SAMPLE: u32 = 64;
 
 /// Threads that wait for the device while others do their work. Each has a stack, and a cache of the allocator.
 static ASIDE: Semaphore = Semaphore::const_new(64);
 
-/// Like [`FileExt::read_at`]. If the device has to be waited for, only the calling task does.
-pub(super) fn read_at(file: &File, offset: u64, buf: &mut [u8]) -> io::Result<usize> {
-    match system::read_cached(file, offset, buf) {
-        Ok(read) if read > 0 => Ok(read),
-        Err(error) if error.kind() == io::ErrorKind::WouldBlock => aside(|| file.read_at(buf, offset)),
-        // Not all file systems can tell, and Linux 5.9 and 5.10 take what they lack for the end of the file.
-        _ => file.read_at(buf, offset),
+/// Whether the files of a directory are worth reading ahead. While the page cache has them all that is up to a seventh of a wake-up, for nothing.
+#[derive(Debug, Default)]
+pub(super) struct Misses {
+    announcements_left: AtomicU32,
+    places: AtomicU32,
+}
+
+impl Misses {
+    pub(super) fn take_announcement(&self) -> bool {
+        self.announcements_left.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok()
+    }
+
+    /// Like [`FileExt::read_at`]. If the device has to be waited for, only the calling task does.
+    pub(super) fn read_at(&self, file: &File, offset: u64, buf: &mut [u8]) -> io::Result<usize> {
+        let read = match system::read_cached(file, offset, buf) {
+            Ok(read) if read > 0 => return Ok(read),
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => aside(|| file.read_at(buf, offset)),
+            // Not all file systems can tell, and Linux 5.9 and 5.10 take what they lack for the end of the file.
+            _ => file.read_at(buf, offset),
+        }?;
+        if read > 0 {
+            self.note(1);
+        }
+        Ok(read)
+    }
+
+    pub(super) fn read_ahead(&self, file: &File, offset: u64, len: u64) {
+        let is_sample = self.places.fetch_add(1, Ordering::Relaxed).is_multiple_of(SAMPLE);
+        if is_sample && !matches!(system::read_cached(file, offset, &mut [0]), Ok(1)) {
+            self.note(SAMPLE);
+        }
+        system::read_ahead(file, offset, len);
+    }
+
+    fn note(&self, misses: u32) {
+        let more = |left: u32| ANNOUNCEMENTS_MAX.min(left + misses * ANNOUNCEMENTS_PER_MISS);
+        self.announcements_left.update(Ordering::Relaxed, Ordering::Relaxed, more);
     }
 }
 
@@ -62,7 +97,7 @@ mod system {
         Ok(preadv2(file, &mut [IoSliceMut::new(buf)], offset, ReadWriteFlags::NOWAIT)?)
     }
 
-    pub(in crate::disk) fn read_ahead(file: &File, offset: u64, len: u64) {
+    pub(super) fn read_ahead(file: &File, offset: u64, len: u64) {
         // No length would mean all the rest.
         if let len @ Some(_) = NonZeroU64::new(len) {
             // If it fails, so will the read.
@@ -80,7 +115,7 @@ mod system {
         Err(io::ErrorKind::Unsupported.into())
     }
 
-    pub(in crate::disk) fn read_ahead(_: &File, _: u64, _: u64) {}
+    pub(super) fn read_ahead(_: &File, _: u64, _: u64) {}
 }
 
 #[cfg(test)]
@@ -109,6 +144,23 @@ mod tests {
             });
             tasks.join_all().await;
         });
+    }
+
+    /// The page cache has nothing of a place behind the end, on any file system.
+    #[test]
+    fn announcements_go_on_for_as_long_as_some_are_of_use() {
+        let (misses, file) = (Misses::default(), tempfile::tempfile().unwrap());
+        assert_eq!(misses.read_at(&file, 0, &mut [0]).unwrap(), 0);
+        assert!(!misses.take_announcement(), "the end of a file is no miss");
+        let take_all = || (0..2 * ANNOUNCEMENTS_MAX).filter(|_| misses.take_announcement()).count() as u32;
+        misses.note(1);
+        assert_eq!(take_all(), 128, "a kernel drops a page now and then, whatever its room");
+        misses.note(1);
+        for _ in 0..2 * ANNOUNCEMENTS_MAX {
+            assert!(misses.take_announcement());
+            misses.read_ahead(&file, 0, 1);
+        }
+        assert!((ANNOUNCEMENTS_MAX - SAMPLE..=ANNOUNCEMENTS_MAX).contains(&take_all()));
     }
 
     #[tokio::test]

@@ -43,6 +43,7 @@ struct Inner {
     reads: Reads,
     /// Files and offsets that were read ahead, and not read since.
     announced: BTreeSet<(u64, u64)>,
+    is_cached: bool,
     writes: u64,
     syncs: u64,
     /// How long all files together may be.
@@ -233,6 +234,11 @@ impl MemoryDisk {
         self.lock().sync_latency = latency;
     }
 
+    /// Like a disk whose files are all in the page cache, it wants nothing announced.
+    pub fn set_cached(&self, is_cached: bool) {
+        self.lock().is_cached = is_cached;
+    }
+
     /// Flips the bits of `mask` in one stored byte, as a decaying medium does.
     pub fn corrupt(&self, name: &str, offset: u64, mask: u8) -> io::Result<()> {
         let mut inner = self.lock();
@@ -310,6 +316,10 @@ impl Disk for MemoryDisk {
             inner.sync_directory();
         }
         Ok(())
+    }
+
+    fn wants_announcement(&self) -> bool {
+        !self.lock().is_cached
     }
 
     fn simulated_sync_latency(&self) -> Duration {

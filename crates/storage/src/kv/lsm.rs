@@ -209,6 +209,9 @@ impl Kv for LsmKv {
     }
 
     fn read_ahead(&self, ahead: Ahead<'_>) {
+        if !self.shared.disk.wants_announcement() {
+            return;
+        }
         let version = Arc::clone(&self.shared.read().version);
         let (key, wanted) = match ahead {
             Ahead::Row(key) => (key, Some(version.prefixes.digest(key))),

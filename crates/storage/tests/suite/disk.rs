@@ -205,6 +205,9 @@ fn what_is_not_in_the_page_cache_is_waited_for_and_counted() {
     let same = std::fs::File::open(directory.path().join("a")).unwrap();
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).build().unwrap();
     let mut can_tell = false;
+    let is_cached = preadv2(&same, &mut [std::io::IoSliceMut::new(&mut [0])], 0, ReadWriteFlags::NOWAIT) == Ok(1);
+    file.read_at(0, &mut [0]).unwrap();
+    assert_eq!(disk.wants_announcement(), !is_cached);
     for cached in [3_000_000, 1 << 20, 0] {
         fadvise(&same, cached, None, Advice::DontNeed).unwrap();
         let last = preadv2(&same, &mut [std::io::IoSliceMut::new(&mut [0])], 2_999_999, ReadWriteFlags::NOWAIT);
@@ -216,4 +219,5 @@ fn what_is_not_in_the_page_cache_is_waited_for_and_counted() {
     let page = metrics::render_those(|name| name == "perpetuo_store_cold_read_seconds");
     let waits = page.lines().find_map(|line| line.strip_prefix("perpetuo_store_cold_read_seconds_count "));
     assert!(waits.unwrap() != "0" || !can_tell, "{page}");
+    assert!(disk.wants_announcement() || !can_tell);
 }

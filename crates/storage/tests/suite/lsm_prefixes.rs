@@ -132,6 +132,12 @@ fn what_is_read_ahead_is_what_is_read_then() {
     kv.read_ahead(Ahead::From(&[b'r', 0]));
     assert_eq!(rows_of(&kv, 1), 3);
     assert_eq!(disk.unannounced_reads(), unannounced + 1);
+
+    // So is a disk that has it all in memory.
+    disk.set_cached(true);
+    kv.read_ahead(Ahead::From(&[b'r', 2]));
+    assert_eq!(rows_of(&kv, 2), 3);
+    assert_eq!(disk.unannounced_reads(), unannounced + 2);
 }
 
 #[test]

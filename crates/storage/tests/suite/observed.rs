@@ -57,6 +57,10 @@ impl Disk for Observed {
     fn sync_dir(&self) -> io::Result<()> {
         self.disk.sync_dir()
     }
+
+    fn wants_announcement(&self) -> bool {
+        self.disk.wants_announcement()
+    }
 }
 
 impl Volume for Observed {
