@@ -1,6 +1,6 @@
 //! Wake-ups: the near rows of each [`Lane`], and the soft deadlines of cached runs.
 
-mod quiet;
+mod edges;
 mod window;
 
 use std::collections::BTreeSet;
@@ -64,6 +64,13 @@ impl Timers {
         self.window(wake_up.lane).disarm(wake_up.at, run);
     }
 
+    /// It had no effect, and its row stays.
+    pub(super) fn retry(&mut self, Due { run, row, .. }: &Due) {
+        if let Some(row) = row {
+            self.window(row.lane).retry(row.at, run);
+        }
+    }
+
     pub(super) fn arm_soft(&mut self, at: Timestamp, run: &RunKey) {
         self.soft.insert((at, run.clone()));
     }
@@ -109,13 +116,13 @@ impl Timers {
 
     /// When there is something to do in the lane of retention.
     pub(super) fn next_sweep(&self) -> Timestamp {
-        self.next_removal().min(self.retention.next_pass())
+        self.next_removal().min(self.retention.next_slice())
     }
 
-    /// When a timer is due, or the next pass over their rows.
+    /// When a timer is due, or more of their rows are to be read.
     pub(super) fn next_timer(&self) -> Timestamp {
         let soft = self.soft.first().map_or(Timestamp::MAX, |(at, _)| *at);
-        soft.min(self.timer.due_at(0)).min(self.timer.next_pass())
+        soft.min(self.timer.due_at(0)).min(self.timer.next_slice())
     }
 
     /// When removals are worth a commit. The first after a pause is at its time: a client may have asked for it.

@@ -107,8 +107,8 @@ impl Leader {
                 Ok(()) => {}
                 Err(Fault::Stop(stop)) => return Err(stop),
                 Err(Fault::Caller(error)) => {
-                    // A quarantined run keeps its rows, so a new leader tries again.
                     tracing::warn!(run = ?due.run, %error, "wake-up had no effect");
+                    self.timers.retry(&due);
                 }
             }
         }

@@ -8,64 +8,93 @@ use storage::{Ahead, Kv, KvError, Pairs, Scan};
 /// costs as much to pass over as what is there.
 const CELLS_PER_SLICE: u16 = 128;
 /// Of those, so many are read. On a full node each may cost a block of every file, and requests wait for the slice.
-const READS_PER_SLICE: usize = 32;
-/// The same where nobody waits for what is found.
-const READS_PER_SLICE_UNHURRIED: usize = 4;
+pub(crate) const READS_PER_SLICE: usize = 32;
 /// After so many without rows, one behind the other, the store is asked where the next row of any table is.
 const EMPTY_CELLS_USUAL: usize = 8;
 /// The device is asked for a cell so many cells before its turn.
-const CELLS_AHEAD: u16 = 16;
+pub(crate) const CELLS_AHEAD: u16 = 16;
 /// Rows returned by one slice, at most.
-pub(super) const ROWS_PER_SLICE: usize = 256;
+pub(crate) const ROWS_PER_SLICE: usize = 256;
 /// And so many may be, however few of the last one were used.
 const ROWS_PER_SLICE_MIN: usize = 16;
 /// It also ends with the row that brings it to so many bytes: one with a memo may have megabytes.
 const BYTES_PER_SLICE: usize = 1 << 20;
 
-pub(crate) struct CellScan {
+/// Goes through cells, and leaps over those in which the store has nothing at all.
+pub(crate) struct CellWalk {
     cells: CellRange,
     next_cell: u16,
-    /// Where to go on in `next_cell`.
-    start: Option<Bytes>,
     /// Cells without rows just before `next_cell`, up to `empty_max`.
     empty: usize,
     /// Doubles whenever the store was asked in vain: that reads every file, and a full one has rows in every cell.
     empty_max: usize,
-    reads_max: usize,
-    /// Of the next slice. Doubles with each of which nothing is given back.
-    rows_max: usize,
 }
 
-impl CellScan {
+impl CellWalk {
     pub(crate) fn new(cells: CellRange) -> Self {
-        Self {
-            cells,
-            next_cell: cells.start,
-            start: None,
-            empty: 0,
-            empty_max: EMPTY_CELLS_USUAL,
-            reads_max: READS_PER_SLICE,
-            rows_max: ROWS_PER_SLICE,
-        }
-    }
-
-    pub(crate) fn unhurried(cells: CellRange) -> Self {
-        Self { reads_max: READS_PER_SLICE_UNHURRIED, ..Self::new(cells) }
+        Self { cells, next_cell: cells.start, empty: 0, empty_max: EMPTY_CELLS_USUAL }
     }
 
     pub(crate) fn is_done(&self) -> bool {
         self.next_cell >= self.cells.end
     }
 
+    /// Of a slice that begins now.
+    pub(crate) fn slice_end(&self) -> u16 {
+        self.cells.end.min(self.next_cell.saturating_add(CELLS_PER_SLICE))
+    }
+
+    /// The one that is to be read, unless it is behind the slice.
+    pub(crate) fn cell(&mut self, kv: &dyn Kv, slice_end: u16) -> Result<Option<Cell>, KvError> {
+        if self.next_cell < slice_end && self.empty == self.empty_max {
+            let used = next_used(kv, self.next_cell, slice_end)?;
+            self.empty_max = if used == self.next_cell { 2 * self.empty_max } else { EMPTY_CELLS_USUAL };
+            self.empty = if used < slice_end { 0 } else { self.empty_max };
+            self.next_cell = used;
+        }
+        Ok(Cell::new(self.next_cell).filter(|_| self.next_cell < slice_end))
+    }
+
+    /// Those that the device is asked for before it is read.
+    pub(crate) fn ahead(&self) -> impl Iterator<Item = Cell> {
+        let last = self.next_cell + CELLS_AHEAD;
+        let first = if self.next_cell == self.cells.start { self.cells.start } else { last };
+        (first..self.cells.end.min(last + 1)).filter_map(Cell::new)
+    }
+
+    /// It was read.
+    pub(crate) fn leave(&mut self, had_rows: bool) {
+        self.empty = if had_rows { 0 } else { self.empty + 1 };
+        self.next_cell += 1;
+    }
+}
+
+pub(crate) struct CellScan {
+    walk: CellWalk,
+    /// Where to go on in its cell.
+    start: Option<Bytes>,
+    /// Of the next slice. Doubles with each of which nothing is given back.
+    rows_max: usize,
+}
+
+impl CellScan {
+    pub(crate) fn new(cells: CellRange) -> Self {
+        Self { walk: CellWalk::new(cells), start: None, rows_max: ROWS_PER_SLICE }
+    }
+
+    pub(crate) fn is_done(&self) -> bool {
+        self.walk.is_done()
+    }
+
     /// For [`return_to`](Self::return_to) of another scan: where this one is.
     pub(crate) fn cursor(self) -> Option<Bytes> {
-        let cell = self.next_cell.to_be_bytes();
+        let cell = self.walk.next_cell.to_be_bytes();
         (!self.is_done()).then(|| self.start.unwrap_or_else(|| cell.to_vec().into()))
     }
 
     /// The next slice begins with the row of this key, which the last one gave.
     pub(crate) fn return_to(&mut self, key: Bytes) {
-        self.next_cell = cell_of(&key);
+        self.walk.next_cell = cell_of(&key);
         self.start = Some(key);
     }
 
@@ -83,60 +112,27 @@ impl CellScan {
 
     /// The next rows. `range` gives the keys of a cell: from, and up to but without.
     pub(crate) fn slice(&mut self, kv: &dyn Kv, range: impl Fn(Cell) -> (Vec<u8>, Vec<u8>)) -> Result<Pairs, KvError> {
-        let cells = self.cells;
-        self.slice_of_some(kv, |cell| {
-            cells_ahead(cell, cells).for_each(|later| kv.read_ahead(Ahead::From(&range(later).0)));
-            Ok(Some(range(cell)))
-        })
-    }
-
-    /// The same for who knows of some cells that they have nothing: without a range they are not read.
-    pub(crate) fn slice_of_some<E: From<KvError>>(
-        &mut self,
-        kv: &dyn Kv,
-        mut range: impl FnMut(Cell) -> Result<Option<(Vec<u8>, Vec<u8>)>, E>,
-    ) -> Result<Pairs, E> {
-        let slice_end = self.cells.end.min(self.next_cell.saturating_add(CELLS_PER_SLICE));
-        let (mut rows, mut bytes, mut reads) = (Pairs::new(), 0, 0);
-        while self.next_cell < slice_end && reads < self.reads_max {
-            if self.empty == self.empty_max {
-                let used = next_used(kv, self.next_cell, slice_end)?;
-                self.empty_max = if used == self.next_cell { 2 * self.empty_max } else { EMPTY_CELLS_USUAL };
-                self.empty = if used < slice_end { 0 } else { self.empty_max };
-                self.next_cell = used;
-                continue;
-            }
-            let cell = Cell::new(self.next_cell).expect("a range of cells ends with the last one");
-            let limit = self.rows_max - rows.len();
-            let resumed = self.start.take().unwrap_or_default();
-            let Some((start, end)) = range(cell)? else {
-                self.next_cell += 1;
-                continue;
-            };
-            let start = Bytes::from(start).max(resumed);
+        let (slice_end, mut rows, mut bytes) = (self.walk.slice_end(), Pairs::new(), 0);
+        for _ in 0..READS_PER_SLICE {
+            let Some(cell) = self.walk.cell(kv, slice_end)? else { break };
+            self.walk.ahead().for_each(|later| kv.read_ahead(Ahead::From(&range(later).0)));
+            let ((start, end), limit) = (range(cell), self.rows_max - rows.len());
+            let start = Bytes::from(start).max(self.start.take().unwrap_or_default());
             let page = kv.scan(&Scan::range(start, end, limit).up_to_bytes(BYTES_PER_SLICE - bytes))?;
             bytes += page.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>();
-            reads += 1;
-            self.empty = if page.is_empty() { self.empty + 1 } else { 0 };
-            let last =
+            self.start =
                 page.last().filter(|_| page.len() == limit || bytes >= BYTES_PER_SLICE).map(|(key, _)| behind(key));
+            let had_rows = !page.is_empty();
             rows.extend(page);
-            if last.is_some() {
-                self.start = last;
+            if self.start.is_some() {
+                self.walk.empty = 0;
                 break;
             }
-            self.next_cell += 1;
+            self.walk.leave(had_rows);
         }
         self.rows_max = (2 * self.rows_max).min(ROWS_PER_SLICE);
         Ok(rows)
     }
-}
-
-/// Those of `cells` that the device is asked for when it is this one's turn.
-pub(crate) fn cells_ahead(cell: Cell, cells: CellRange) -> impl Iterator<Item = Cell> {
-    let last = cell.index() + CELLS_AHEAD;
-    let first = if cell.index() == cells.start { cells.start } else { last };
-    (first..cells.end.min(last + 1)).filter_map(Cell::new)
 }
 
 /// The next cell that has rows in any table, or `end`: in a small store, few have.

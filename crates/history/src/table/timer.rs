@@ -14,7 +14,7 @@ use crate::run::RunKey;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Lane {
     Timer,
-    /// Of closed runs. After an outage millions may be overdue, and nobody waits for them.
+    /// Of closed runs. After an outage millions may be overdue, and nobody waits for them: those go some of a cell at a time.
     Retention,
 }
 
@@ -49,6 +49,10 @@ pub(crate) fn bound(cell: Cell, WakeUp { lane, at }: WakeUp) -> Vec<u8> {
     let mut key = header(cell, lane.table());
     key.extend(at.as_nanos().to_be_bytes());
     key
+}
+
+pub(crate) fn fire_time(lane: Lane, key: &[u8]) -> Option<Timestamp> {
+    take_u64(&mut split(key, lane.table())?.1).map(Timestamp::from_nanos)
 }
 
 pub(crate) fn decode(lane: Lane, key: &[u8]) -> Option<(Timestamp, RunKey)> {

@@ -12,7 +12,7 @@ use storage::{Batch, Kv, Scan};
 use temporalio_protos::temporal::api::enums::v1::{EventType as E, NamespaceState, ParentClosePolicy};
 
 use crate::batches;
-use crate::big::{PENDING_TABLE, RETENTION_TABLE, TIMER_TABLE};
+use crate::big::{PENDING_TABLE, RETENTION_TABLE, STATE_TABLE, TIMER_TABLE};
 use crate::children::{start_child, until};
 use crate::client::{QUEUE, complete_workflow, hasty_activity, start_timer};
 use crate::world::{Life, PART_OF_A_NAP, World};
@@ -119,6 +119,30 @@ fn a_timer_does_not_wait_for_the_removals_that_an_outage_has_piled_up() {
         life.client.terminate("sleeper").await.unwrap();
         tokio::time::sleep(RETENTION + MARGIN).await;
         assert_eq!(rows(life).await, 0);
+    });
+}
+
+#[test]
+fn a_wake_up_that_had_no_effect_comes_again() {
+    let world = World::new();
+    world.live(async |life| {
+        life.client.start("w").await;
+        let task = life.client.poll_workflow(QUEUE).await;
+        life.client.complete(&task, vec![start_timer("t", RETENTION)]).await.unwrap();
+    });
+    world.live(async |life| {
+        tokio::time::sleep(MARGIN).await;
+        let (store, mut damage, mut repair) = (life.store().await, Batch::default(), Batch::default());
+        for key in keys(life).await.into_iter().filter(|key| key[2] == STATE_TABLE) {
+            repair.put(key.clone(), store.get(&key).unwrap().unwrap());
+            damage.put(key, &b"no state"[..]);
+        }
+        store.write(damage).unwrap();
+        tokio::time::sleep(RETENTION + MARGIN).await;
+        assert!(life.client.describe("w").await.is_err());
+        store.write(repair).unwrap();
+        tokio::time::sleep(MARGIN).await;
+        assert!(life.client.history("w").await.contains(&E::TimerFired));
     });
 }
 

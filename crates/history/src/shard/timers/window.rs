@@ -1,11 +1,13 @@
-//! The wake-ups of one lane that are near.
+//! The wake-ups of one lane that are near. See `docs/rfd/0051-edges.md`.
 //!
-//! Every row that fires up to `horizon` is in memory. Before the horizon comes near, a pass
-//! over the rows moves it on; when there are too many, it is pulled back instead. Rows
-//! written by batches that are not applied yet are remembered until a pass can see them.
-//! A pass reads only the cells in which something may come near.
+//! Each cell has its rows in the order of their times, and this is their merge: the cell with the earliest [edge](super::edges) is
+//! next, once that is within *reach*. A read costs a block of every file, so that the rows behind the near ones stay at the edge.
+//! Rows of batches that are not applied are remembered until a read can see them.
 
-use std::collections::{BTreeSet, VecDeque};
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem;
 use std::time::Duration;
 
@@ -13,45 +15,54 @@ use base::{Cell, CellRange, Planted, Timestamp};
 use storage::{Ahead, Kv, Scan};
 
 use super::TimerError;
-use super::quiet::Quiet;
+use super::edges::{Edge, Edges, Row};
 use crate::run::RunKey;
-use crate::table::scan::{CellScan, cells_ahead};
-use crate::table::timer::{self, Lane, WakeUp};
+use crate::table::scan::{CELLS_AHEAD, CellWalk, READS_PER_SLICE, ROWS_PER_SLICE};
+use crate::table::timer::{self, Lane};
 
-struct Pass {
-    scan: CellScan,
-    target: Timestamp,
-}
+/// About half of a block.
+const ROWS_PER_READ: usize = 32;
+/// Nobody waits for removals, but requests do for a slice.
+const READS_PER_SLICE_OF_RETENTION: usize = 4;
+/// No cell is read while there are so many: more than a batch of removals, and those that are read ahead behind it.
+const OVERDUE_MAX: usize = 256;
 
 pub(super) struct Window {
     lane: Lane,
-    cells: CellRange,
     length: Duration,
     entries_max: usize,
     near: BTreeSet<(Timestamp, RunKey)>,
-    horizon: Timestamp,
-    pass: Option<Pass>,
+    /// Removals that were due when they were found. They go first, and as they came: those of one cell share their blocks.
+    overdue: VecDeque<(Timestamp, RunKey)>,
+    /// Up to where rows are wanted in memory. It is put a length ahead when half of that is left.
+    reach: Timestamp,
+    /// The cells of which nothing is known yet.
+    unread: CellWalk,
+    edges: Edges,
+    /// Of each cell the first row that has fired and stayed, and with which proposal the store has all of those.
+    retries: BTreeMap<Cell, (Timestamp, u64)>,
     /// Rows that are not `near`, and that the store may not have until this proposal is applied.
     unapplied: VecDeque<(u64, Timestamp, RunKey)>,
-    quiet: Quiet,
     /// The last proposal that wrote a row.
     armed_seq: u64,
     applied_seq: u64,
 }
 
 impl Window {
-    /// Knows nothing yet: the first pass starts at the first [`Window::scan_slice`].
+    /// Knows nothing before the first [`Window::scan_slice`].
     pub(super) fn new(lane: Lane, cells: CellRange, length: Duration, entries_max: usize) -> Self {
+        let unread = if Planted::ForgetTimers.is_on() { CellRange { start: cells.end, ..cells } } else { cells };
         Self {
             lane,
-            cells,
             length,
             entries_max,
             near: BTreeSet::new(),
-            horizon: Timestamp::ZERO,
-            pass: None,
+            overdue: VecDeque::new(),
+            reach: Timestamp::ZERO,
+            unread: CellWalk::new(unread),
+            edges: Edges::new(cells),
+            retries: BTreeMap::new(),
             unapplied: VecDeque::new(),
-            quiet: Quiet::new(cells),
             armed_seq: 0,
             applied_seq: 0,
         }
@@ -60,7 +71,7 @@ impl Window {
     /// A row was written by proposal `seq`.
     pub(super) fn arm(&mut self, at: Timestamp, run: &RunKey, seq: u64) {
         self.armed_seq = seq;
-        if at <= self.reach() {
+        if at <= self.reach {
             self.insert(at, run.clone());
         } else {
             self.leave(at, run.clone());
@@ -68,7 +79,15 @@ impl Window {
     }
 
     pub(super) fn disarm(&mut self, at: Timestamp, run: &RunKey) {
-        self.near.remove(&(at, run.clone()));
+        if !self.near.remove(&(at, run.clone())) {
+            self.edges.forget(run.workflow.cell, at, || timer::key(self.lane.at(at), run));
+        }
+    }
+
+    /// The row has fired and stays. It comes again when the reach moves.
+    pub(super) fn retry(&mut self, at: Timestamp, run: &RunKey) {
+        let first = self.retries.get(&run.workflow.cell).map_or(at, |(first, _)| at.min(*first));
+        self.retries.insert(run.workflow.cell, (first, self.armed_seq));
     }
 
     pub(super) fn applied(&mut self, applied_seq: u64) {
@@ -78,277 +97,151 @@ impl Window {
         }
     }
 
-    /// Reads a slice of rows, if the horizon has to move. Says whether there is more.
+    /// Reads a few cells, if any is wanted. Says whether there is more.
     pub(super) fn scan_slice(&mut self, kv: &dyn Kv, now: Timestamp) -> Result<bool, TimerError> {
-        if Planted::ForgetTimers.is_on() {
-            self.horizon = now + self.length;
-            return Ok(false);
-        }
-        if self.pass.is_none() {
-            if now + self.length / 2 < self.horizon || self.near.len() > self.entries_max / 2 {
-                return Ok(false);
+        self.follow(now);
+        let (lane, slice_end, mut rows, mut reads) = (self.lane, self.unread.slice_end(), 0, 0);
+        let reads_max = if lane == Lane::Timer { READS_PER_SLICE } else { READS_PER_SLICE_OF_RETENTION };
+        let announce = |cell, edge: &Edge| kv.read_ahead(Ahead::From(&key_of(lane, cell, edge)));
+        while rows < ROWS_PER_SLICE && reads < reads_max && self.overdue.len() < OVERDUE_MAX {
+            if !self.unread.is_done() {
+                let Some(cell) = self.unread.cell(kv, slice_end)? else { break };
+                let first = Edge::at(Timestamp::ZERO);
+                self.unread.ahead().for_each(|later| announce(later, &first));
+                let taken = self.read(kv, cell, key_of(lane, cell, &first), now)?;
+                self.unread.leave(taken > 0 || self.edges.of(cell).at != Timestamp::MAX);
+                (rows, reads) = (rows + taken, reads + 1);
+                continue;
             }
-            self.start_pass(now + self.length);
-        }
-        let Some(pass) = &mut self.pass else { return Ok(false) };
-        let (lane, target) = (self.lane, pass.target);
-        let end = target + Duration::from_nanos(1);
-        let rows = pass.scan.slice_of_some::<TimerError>(kv, |cell| {
-            for later in cells_ahead(cell, self.cells).filter(|later| self.quiet.until(*later) <= target) {
-                kv.read_ahead(Ahead::From(&timer::bound(later, lane.at(self.quiet.until(later)))));
-            }
-            // Not from the cell's beginning: all that has fired since the last merge of files lies there, deleted.
-            let from = self.quiet.until(cell);
-            if from > target {
-                return Ok(None);
-            }
-            let first = first_from(kv, cell, lane.at(from))?;
-            self.quiet.learn(cell, first, self.applied_seq);
-            Ok(Some((timer::bound(cell, lane.at(first.min(end))), timer::bound(cell, lane.at(end)))))
-        })?;
-        let is_done = pass.scan.is_done();
-        for (key, _) in rows {
-            let (at, run) = timer::decode(lane, &key).ok_or(TimerError::Key)?;
-            if at <= self.reach() {
-                self.insert(at, run);
+            let Some((at, cell)) = self.wanted() else { break };
+            if !self.edges.of(cell).needs_store() {
+                let known = self.edges.set(cell, Edge::at(Timestamp::MAX)).rows;
+                rows += self.take(cell, known, 1, now)?;
+            } else if self.take_unapplied(cell, at) {
+                rows += 1;
+            } else {
+                self.edges.announce(CELLS_AHEAD.into(), self.reach, announce);
+                rows += self.read(kv, cell, key_of(lane, cell, self.edges.of(cell)), now)?;
+                reads += 1;
             }
         }
-        if is_done && let Some(pass) = self.pass.take() {
-            self.horizon = pass.target;
-        }
-        Ok(!is_done)
+        Ok(self.has_reads())
     }
 
-    /// The first wake-up that is due.
+    /// The next wake-up, if it is due.
     pub(super) fn pop_due(&mut self, now: Timestamp) -> Option<(Timestamp, RunKey)> {
-        self.near.first().filter(|(at, _)| *at <= now)?;
-        let (at, run) = self.near.pop_first()?;
-        // If it has no effect its row stays, for the next pass.
-        self.quiet.note(run.workflow.cell, at, self.armed_seq);
-        Some((at, run))
+        self.nth(0).filter(|(at, _)| *at <= now)?;
+        self.overdue.pop_front().or_else(|| self.near.pop_first())
     }
 
     /// When the wake-up is due that has so many before it; never, if it is not near.
     pub(super) fn due_at(&self, before: usize) -> Timestamp {
-        self.near.iter().nth(before).map_or(Timestamp::MAX, |(at, _)| *at)
+        self.nth(before).map_or(Timestamp::MAX, |(at, _)| *at)
     }
 
     /// Whose wake-up has so many before it, if that is near.
     pub(super) fn run_at(&self, before: usize) -> Option<&RunKey> {
-        self.near.iter().nth(before).map(|(_, run)| run)
+        self.nth(before).map(|(_, run)| run)
     }
 
-    /// Never, while there is no room for what it would find.
-    pub(super) fn next_pass(&self) -> Timestamp {
-        if self.near.len() > self.entries_max / 2 { Timestamp::MAX } else { self.horizon - self.length / 2 }
+    /// When [`Window::scan_slice`] has something to do.
+    pub(super) fn next_slice(&self) -> Timestamp {
+        if self.has_reads() { Timestamp::ZERO } else { self.reach - self.length / 2 }
     }
 
-    fn start_pass(&mut self, target: Timestamp) {
-        let scan = match self.lane {
-            Lane::Timer => CellScan::new(self.cells),
-            Lane::Retention => CellScan::unhurried(self.cells),
-        };
-        self.pass = Some(Pass { scan, target });
-        let near: VecDeque<_>;
-        (near, self.unapplied) = mem::take(&mut self.unapplied).into_iter().partition(|(_, at, _)| *at <= target);
-        for (_, at, run) in near {
-            self.insert(at, run);
+    fn nth(&self, before: usize) -> Option<&(Timestamp, RunKey)> {
+        self.overdue.get(before).or_else(|| self.near.iter().nth(before - self.overdue.len()))
+    }
+
+    fn follow(&mut self, now: Timestamp) {
+        if now + self.length / 2 >= self.reach {
+            self.reach = now + self.length;
+            self.retries.retain(|cell, (at, seq)| {
+                self.edges.note(*cell, *at);
+                *seq > self.applied_seq
+            });
+        }
+        // The clock was set back. They would hold up those that are still due.
+        if self.overdue.iter().any(|(at, _)| *at > now) {
+            mem::take(&mut self.overdue).into_iter().for_each(|(at, run)| self.insert(at, run));
         }
     }
 
-    /// Up to where rows are kept in memory.
-    fn reach(&self) -> Timestamp {
-        self.pass.as_ref().map_or(self.horizon, |pass| pass.target)
+    fn has_reads(&self) -> bool {
+        self.overdue.len() < OVERDUE_MAX && (!self.unread.is_done() || self.wanted().is_some())
+    }
+
+    /// Half of the room is left to new rows. Beyond that a cell is read only when its turn has come, and later rows give way.
+    fn wanted(&self) -> Option<(Timestamp, Cell)> {
+        let has_room = self.near.len() < self.entries_max / 2;
+        let is_next = |at| self.near.first().is_none_or(|(first, _)| at < *first);
+        self.edges.first().filter(|(at, _)| *at <= self.reach && (has_room || is_next(*at)))
+    }
+
+    /// One row at the edge, which stays. Taken along with those of the store, it could give way to one that has fired, again and again.
+    fn take_unapplied(&mut self, cell: Cell, edge: Timestamp) -> bool {
+        let place = self.unapplied.iter().position(|(_, at, run)| *at == edge && run.workflow.cell == cell);
+        let row = place.and_then(|place| self.unapplied.remove(place));
+        row.map(|(_, at, run)| self.insert(at, run)).is_some()
+    }
+
+    /// From that key on. Says how many rows were near.
+    fn read(&mut self, kv: &dyn Kv, cell: Cell, start: Vec<u8>, now: Timestamp) -> Result<usize, TimerError> {
+        let (lane, rows_max) = (self.lane, ROWS_PER_READ.min(self.entries_max.div_ceil(2)));
+        let page = kv.scan(&Scan::range(start, timer::bound(cell, lane.at(Timestamp::MAX)), rows_max + 1))?;
+        let time_of = |key| timer::fire_time(lane, key).ok_or(TimerError::Key);
+        let taken = match page.first().map_or(Ok(Timestamp::MAX), |(key, _)| time_of(key))? {
+            // As in most cells of a full store.
+            first if first > self.reach => {
+                self.edges.set(cell, Edge::at(first));
+                0
+            }
+            _ => {
+                let rows = page.iter().map(|(key, _)| Ok((time_of(key)?, key[..].into())));
+                self.take(cell, rows.collect::<Result<_, TimerError>>()?, usize::from(page.len() > rows_max), now)?
+            }
+        };
+        for (_, at, _) in self.unapplied.iter().filter(|(.., run)| run.workflow.cell == cell) {
+            self.edges.note(cell, *at);
+        }
+        Ok(taken)
+    }
+
+    /// Moves the edge behind those of its next rows that are near, and says how many. One is to be `left` unless they are all.
+    fn take(&mut self, cell: Cell, mut rows: VecDeque<Row>, left: usize, now: Timestamp) -> Result<usize, TimerError> {
+        let count = rows.partition_point(|(at, _)| *at <= self.reach).min(rows.len() - left);
+        let near: Vec<_> = rows.drain(..count).collect();
+        self.edges.set(cell, Edge::before(rows));
+        for (_, key) in near {
+            let (at, run) = timer::decode(self.lane, &key).ok_or(TimerError::Key)?;
+            if self.lane == Lane::Retention && at <= now {
+                self.overdue.push_back((at, run));
+            } else {
+                self.insert(at, run);
+            }
+        }
+        Ok(count)
     }
 
     fn insert(&mut self, at: Timestamp, run: RunKey) {
         self.near.insert((at, run));
-        if self.near.len() <= self.entries_max {
-            return;
-        }
-        // The furthest goes; its row brings it back once there is room.
-        if let Some((at, run)) = self.near.pop_last() {
+        if self.near.len() > self.entries_max
+            && let Some((at, run)) = self.near.pop_last()
+        {
             self.leave(at, run);
-            let limit = at - Duration::from_nanos(1);
-            self.horizon = self.horizon.min(limit);
-            if let Some(pass) = &mut self.pass {
-                pass.target = pass.target.min(limit);
-            }
         }
     }
 
-    /// The row is left to a later pass, which may begin before the store has it.
+    /// The row is left to a later read, which may come before the store has it.
     fn leave(&mut self, at: Timestamp, run: RunKey) {
-        self.quiet.note(run.workflow.cell, at, self.armed_seq);
+        self.edges.note(run.workflow.cell, at);
         if self.armed_seq > self.applied_seq {
             self.unapplied.push_back((self.armed_seq, at, run));
         }
     }
 }
 
-/// When the first row of the cell fires that is not before the given one.
-fn first_from(kv: &dyn Kv, cell: Cell, WakeUp { lane, at }: WakeUp) -> Result<Timestamp, TimerError> {
-    let [start, end] = [at, Timestamp::MAX].map(|at| timer::bound(cell, lane.at(at)));
-    let rows = kv.scan(&Scan::range(start, end, 1))?;
-    let Some((key, _)) = rows.first() else { return Ok(Timestamp::MAX) };
-    timer::decode(lane, key).map(|(at, _)| at).ok_or(TimerError::Key)
-}
-
-#[cfg(test)]
-mod tests {
-    use bytes::Bytes;
-    use storage::{Batch, LsmConfig, LsmKv, MemoryDisk, MemoryKv};
-
-    use super::*;
-    use crate::run::WorkflowKey;
-
-    const LANE: Lane = Lane::Timer;
-    const ALL: CellRange = CellRange { start: 0, end: base::CELLS };
-
-    fn seconds(seconds: u64) -> Timestamp {
-        Timestamp::from_millis(seconds * 1000)
-    }
-
-    fn run(number: u64) -> RunKey {
-        WorkflowKey::new("ns", &number.to_string()).run("run")
-    }
-
-    fn store(kv: &dyn Kv, rows: impl Iterator<Item = (Timestamp, RunKey)>) {
-        let mut batch = Batch::default();
-        for (at, run) in rows {
-            batch.put(timer::key(LANE.at(at), &run), Bytes::new());
-        }
-        kv.write(batch).unwrap();
-    }
-
-    /// Runs the clock to `until` and returns what fired, removing its rows.
-    fn run_to(timers: &mut Window, kv: &dyn Kv, from: u64, until: u64) -> Vec<(u64, RunKey)> {
-        let mut fired = Vec::new();
-        for second in from..=until {
-            let now = seconds(second);
-            loop {
-                let more = timers.scan_slice(kv, now).unwrap();
-                while let Some((at, run)) = timers.pop_due(now) {
-                    assert!(at <= now);
-                    let mut batch = Batch::default();
-                    batch.delete(timer::key(LANE.at(at), &run));
-                    kv.write(batch).unwrap();
-                    fired.push((second, run));
-                }
-                if !more {
-                    break;
-                }
-            }
-        }
-        fired
-    }
-
-    #[test]
-    fn rows_fire_in_their_second_however_many_and_however_far() {
-        let kv = MemoryKv::new();
-        store(&kv, (0..500).map(|number| (seconds(number), run(number))));
-        let mut timers = Window::new(LANE, ALL, Duration::from_secs(60), 50);
-        let fired = run_to(&mut timers, &kv, 0, 500);
-        assert_eq!(fired, (0..500).map(|number| (number, run(number))).collect::<Vec<_>>());
-    }
-
-    /// Until files are merged, which may take as long as the retention, a deleted row costs as much as one that is there.
-    #[test]
-    fn a_pass_does_not_go_through_the_rows_that_have_fired() {
-        const PER_SECOND: u64 = 4;
-        let run = WorkflowKey::new("ns", &"w".repeat(900)).run("run");
-        let disk = MemoryDisk::new();
-        let config = LsmConfig { cache_bytes: 0, has_thread: false, ..LsmConfig::default() };
-        let kv = LsmKv::open(std::sync::Arc::new(disk.clone()), config).unwrap();
-        store(
-            &kv,
-            (0..1500 * PER_SECOND).map(|number| (Timestamp::from_millis(number * 1000 / PER_SECOND), run.clone())),
-        );
-        kv.checkpoint().unwrap();
-        let cell = run.workflow.cell.index();
-        let mut timers = Window::new(LANE, CellRange { start: cell, end: cell + 1 }, Duration::from_secs(60), 10_000);
-        run_to(&mut timers, &kv, 0, 0);
-        let [early, _, _, late] = [0, 300, 600, 900].map(|from| {
-            let before = disk.reads();
-            assert_eq!(run_to(&mut timers, &kv, from + 1, from + 300).len() as u64, 300 * PER_SECOND);
-            disk.reads() - before
-        });
-        assert!(late <= early + early / 10, "{late} blocks, and {early} at first");
-    }
-
-    #[test]
-    fn a_far_row_that_is_not_applied_yet_is_not_lost() {
-        let kv = MemoryKv::new();
-        let mut timers = Window::new(LANE, ALL, Duration::from_secs(60), 50);
-        assert_eq!(run_to(&mut timers, &kv, 0, 10), []);
-        timers.arm(seconds(100), &run(1), 7);
-        timers.applied(6);
-        // The row never shows up in the store: only memory can know of it.
-        assert_eq!(run_to(&mut timers, &kv, 11, 100), [(100, run(1))]);
-    }
-
-    #[test]
-    fn rows_without_room_that_are_not_applied_yet_fire_in_time_and_once() {
-        // Within the window, and beyond it.
-        for first in [5, 100] {
-            let kv = MemoryKv::new();
-            let mut timers = Window::new(LANE, ALL, Duration::from_secs(60), 2);
-            assert_eq!(run_to(&mut timers, &kv, 0, 0), []);
-            let rows: Vec<_> = (0..5).map(|number| (first + 2 * number, run(number))).collect();
-            for (at, run) in &rows {
-                timers.arm(seconds(*at), run, 7);
-            }
-            assert_eq!(run_to(&mut timers, &kv, 1, 200), rows);
-        }
-    }
-
-    #[test]
-    fn what_is_applied_is_forgotten_during_a_pass_too() {
-        let kv = MemoryKv::new();
-        let mut timers = Window::new(LANE, ALL, Duration::from_secs(60), 50);
-        assert!(timers.scan_slice(&kv, seconds(0)).unwrap());
-        timers.arm(seconds(100), &run(1), 7);
-        timers.applied(7);
-        assert!(timers.unapplied.is_empty(), "under a flood one pass follows the other");
-    }
-
-    #[test]
-    fn a_row_that_a_pass_came_too_early_for_is_found_by_a_later_one() {
-        // Beyond the window, and within it without room.
-        for (at, entries_max) in [(200, 50), (55, 2)] {
-            let kv = MemoryKv::new();
-            // So that the cell is not passed over as unused.
-            store(&kv, [(seconds(9000), run(1))].into_iter());
-            let mut timers = Window::new(LANE, ALL, Duration::from_secs(60), entries_max);
-            assert_eq!(run_to(&mut timers, &kv, 0, 0), []);
-            for at in [5, 6, at] {
-                timers.arm(seconds(at), &run(1), 7);
-            }
-            assert_eq!(run_to(&mut timers, &kv, 1, 40), [(5, run(1)), (6, run(1))]);
-            store(&kv, [(seconds(at), run(1))].into_iter());
-            timers.applied(7);
-            assert_eq!(run_to(&mut timers, &kv, 41, 300), [(at, run(1))]);
-        }
-    }
-
-    #[test]
-    fn a_row_that_stays_when_it_is_due_comes_again() {
-        let kv = MemoryKv::new();
-        store(&kv, [(seconds(9000), run(1))].into_iter());
-        let mut timers = Window::new(LANE, ALL, Duration::from_secs(60), 50);
-        assert_eq!(run_to(&mut timers, &kv, 0, 0), []);
-        timers.arm(seconds(5), &run(1), 1);
-        store(&kv, [(seconds(5), run(1))].into_iter());
-        timers.applied(1);
-        assert!(timers.pop_due(seconds(5)).is_some());
-        assert_eq!(run_to(&mut timers, &kv, 6, 100), [(30, run(1))]);
-    }
-
-    #[test]
-    fn rows_of_the_past_fire_at_once_after_a_start() {
-        let kv = MemoryKv::new();
-        store(&kv, (1..40).map(|number| (seconds(number), run(number))));
-        let mut timers = Window::new(LANE, ALL, Duration::from_secs(60), 1000);
-        assert_eq!(run_to(&mut timers, &kv, 1000, 1000).len(), 39);
-    }
+/// Where the store is read for an edge that needs it.
+fn key_of(lane: Lane, cell: Cell, edge: &Edge) -> Vec<u8> {
+    edge.rows.back().map_or_else(|| timer::bound(cell, lane.at(edge.at)), |(_, key)| key.to_vec())
 }
