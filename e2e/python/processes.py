@@ -43,6 +43,11 @@ def peak_bytes(pid: int) -> int:
     return status_bytes(pid, "VmHWM")
 
 
+def reads(pid: int) -> int:
+    """Calls of `read` and its like, whether the page cache answers them or the device. Not those of `recv`."""
+    return int(dict(line.split(":") for line in pathlib.Path(f"/proc/{pid}/io").read_text().splitlines())["syscr"])
+
+
 def written_bytes(path: str) -> int:
     """By all, to the device that has `path`. What Linux counts for a process can be a hundred times as much."""
     device = os.stat(path).st_dev

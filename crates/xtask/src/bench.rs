@@ -40,6 +40,8 @@ pub(crate) enum Part {
     Memory,
     /// A node that is older than its retention, and removes as many workflows as come.
     Steady,
+    /// Removals and timers that come at a moderate rate, from a large store.
+    WakeUps,
     /// A node that has filled its disk, until retention removes a part. Needs root.
     Full,
     /// A store that is larger than the memory.
@@ -132,7 +134,7 @@ pub(crate) fn bench(parts: &[Part], pairs: u32, binary: Option<PathBuf>) -> Resu
 
 /// Installs and builds what the part needs. Returns its script, and what that takes behind the program and the pairs.
 fn prepare(part: Part) -> Result<(&'static str, Option<OsString>)> {
-    if matches!(part, Part::Closed | Part::Closed64 | Part::Full | Part::Cold | Part::Floods) {
+    if matches!(part, Part::Closed | Part::Closed64 | Part::Full | Part::Cold | Part::Floods | Part::WakeUps) {
         shell::need("faketime", "--version", &["faketime"])?;
     }
     Ok(match part {
@@ -158,6 +160,7 @@ fn prepare(part: Part) -> Result<(&'static str, Option<OsString>)> {
         Part::Closed64 => ("aging.py", Some("closed64".into())),
         Part::Memory => ("memory.py", None),
         Part::Steady => ("steady.py", None),
+        Part::WakeUps => ("wake_ups.py", None),
         Part::Full => ("full.py", None),
         Part::Cold => ("cold.py", None),
         Part::Floods => {
