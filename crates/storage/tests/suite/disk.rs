@@ -205,9 +205,10 @@ fn what_is_not_in_the_page_cache_is_waited_for_and_counted() {
     let same = std::fs::File::open(directory.path().join("a")).unwrap();
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).build().unwrap();
     let mut can_tell = false;
-    let is_cached = preadv2(&same, &mut [std::io::IoSliceMut::new(&mut [0])], 0, ReadWriteFlags::NOWAIT) == Ok(1);
+    // The kernel may drop a page at any time, and then that look brings it back.
+    let first = preadv2(&same, &mut [std::io::IoSliceMut::new(&mut [0])], 0, ReadWriteFlags::NOWAIT);
     file.read_at(0, &mut [0]).unwrap();
-    assert_eq!(disk.wants_announcement(), !is_cached);
+    assert!(first == Err(Errno::AGAIN) || disk.wants_announcement() == (first != Ok(1)), "{first:?}");
     for cached in [3_000_000, 1 << 20, 0] {
         fadvise(&same, cached, None, Advice::DontNeed).unwrap();
         let last = preadv2(&same, &mut [std::io::IoSliceMut::new(&mut [0])], 2_999_999, ReadWriteFlags::NOWAIT);
