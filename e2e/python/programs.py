@@ -174,6 +174,15 @@ class Maker:
         return {"do": "child", "name": self.name(), "program": program}
 
 
+def works_locally(program: Step) -> bool:
+    """Whether its own runs have a local activity. Those of its children do not count."""
+
+    def is_local(step: Step) -> bool:
+        return step["do"] == "local" or step["do"] == "parallel" and any(map(is_local, step["steps"]))
+
+    return program.get("cleanup", False) or any(map(is_local, program["steps"]))
+
+
 # --- what a program must come to ---
 
 

@@ -222,6 +222,9 @@ class Life:
 
     async def queries(self, handle: WorkflowHandle) -> None:
         """Signals that were acknowledged before a query are seen by it, unless a new run has begun with less."""
+        # With the answer the SDK may write a history that it cannot replay: see "Random programs" in e2e/README.md.
+        if programs.works_locally(self.program):
+            return
         for _ in range(self.rng.randint(0, 3)):
             await self.moment()
             # A paused run refuses queries, and the SDK does not know the status by which it says so.

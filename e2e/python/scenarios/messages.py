@@ -8,6 +8,7 @@ from typing import Any
 from temporalio import activity, workflow
 from temporalio.client import (
     WorkflowExecutionStatus,
+    WorkflowHandle,
     WorkflowQueryFailedError,
     WorkflowQueryRejectedError,
 )
@@ -105,16 +106,16 @@ class Busy(Mailbox):
         return self.letters
 
 
+async def has_task_started(handle: WorkflowHandle) -> bool:
+    pending = (await handle.describe()).raw_description.pending_workflow_task
+    return pending.state == 2
+
+
 @scenario
 async def signals_during_a_workflow_task_are_buffered(env: Env) -> None:
     async with env.worker([Busy], [think]):
         handle = await env.start(Busy.run, task_timeout=timedelta(minutes=1))
-
-        async def started() -> bool:
-            pending = (await handle.describe()).raw_description.pending_workflow_task
-            return pending.state == 2
-
-        await eventually(started)
+        await eventually(lambda: has_task_started(handle))
         for number in range(5):
             await handle.signal(Mailbox.letter, str(number))
         await handle.signal(Mailbox.close)
@@ -126,6 +127,19 @@ async def signals_during_a_workflow_task_are_buffered(env: Env) -> None:
         first_signal = events.index("WorkflowExecutionSignaled")
         assert events.index("WorkflowTaskCompleted") < first_signal, events
         assert events[first_signal : first_signal + 6] == ["WorkflowExecutionSignaled"] * 6, events
+
+
+@scenario
+async def a_query_is_answered_while_a_local_activity_runs(env: Env) -> None:
+    async with env.worker([Busy], [think]):
+        # The query waits for the next task, which the worker asks for shortly before its time is over.
+        handle = await env.start(Busy.run, task_timeout=timedelta(seconds=5))
+        await eventually(lambda: has_task_started(handle))
+        await handle.signal(Mailbox.letter, "early")
+        assert await handle.query(Mailbox.count) == 1
+        THOUGHT.add(handle.id)
+        await handle.signal(Mailbox.close)
+        assert await handle.result() == ["early"]
 
 
 @scenario
