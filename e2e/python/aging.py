@@ -57,6 +57,12 @@ def clock_put_forward(seconds: float) -> list[str]:
     return [f"LD_PRELOAD={library}", f"FAKETIME={seconds:+.0f}", "FAKETIME_DONT_FAKE_MONOTONIC=1", "_RJEM_MALLOC_CONF=background_thread:false"]
 
 
+def tasks_done(metrics_port: int, operation: str) -> float:
+    """By the metric `task_requests` of a node."""
+    lines = urllib.request.urlopen(f"http://127.0.0.1:{metrics_port}/metrics").read().decode().splitlines()
+    return sum(float(line.split()[-1]) for line in lines if line.startswith("task_requests") and f'"{operation}"' in line)
+
+
 class Full(DevServer):
     def __init__(self, binary: str, data: str, pairs: int, *options: str) -> None:
         self.http = free_port()

@@ -25,7 +25,7 @@ from dataclasses import dataclass
 from functools import partial
 from statistics import median
 
-from aging import DAY_SECONDS, NAME, Full, clock_put_forward, left_open
+from aging import DAY_SECONDS, NAME, Full, clock_put_forward, left_open, tasks_done
 from copies import new_copy
 from loads import SECONDS, bench, bench_command, on_new_node
 from servers import free_port
@@ -49,8 +49,7 @@ class Node(Full):
         super().__init__(binary, data, 0, *OPTIONS, "--metrics-port", str(self.metrics))
 
     def tasks(self, operation: str) -> float:
-        lines = urllib.request.urlopen(f"http://127.0.0.1:{self.metrics}/metrics").read().decode().splitlines()
-        return sum(float(line.split()[-1]) for line in lines if line.startswith("task_requests") and f'"{operation}"' in line)
+        return tasks_done(self.metrics, operation)
 
     def backlog(self) -> int:
         url = f"http://127.0.0.1:{self.http}/api/v1/namespaces/{OLD}/task-queues/{NAME[1]}-queue?reportStats=true"

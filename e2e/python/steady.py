@@ -20,7 +20,7 @@ from turns import OF_SHORT_TURNS, tell
 # What is removed must have left the caches, and be in files.
 RETENTION_SECONDS = 120
 FOR_EVER_SECONDS = 86_400
-# Between two passes over the wake-ups.
+# So often shards look further ahead for wake-ups.
 PAIR_SECONDS = 30
 LOADS = {"400 in flight": ["-c", "400"], "2 in flight": ["-c", "2"]}
 

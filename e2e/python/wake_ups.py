@@ -15,7 +15,7 @@ import tempfile
 import time
 import urllib.request
 
-from aging import DAY_SECONDS, Full, clock_put_forward, exactly
+from aging import DAY_SECONDS, Full, clock_put_forward, exactly, tasks_done
 from copies import new_copy
 from processes import exact_cpu_seconds, reads, resident_bytes
 from servers import free_port
@@ -37,9 +37,7 @@ class Node(Full):
 
     def look(self) -> tuple[float, float, int]:
         """Wake-ups, CPU seconds and reads so far."""
-        lines = urllib.request.urlopen(f"http://127.0.0.1:{self.metrics}/metrics").read().decode().splitlines()
-        fired = sum(float(line.split()[-1]) for line in lines if line.startswith("task_requests") and '"TimerActiveTask"' in line)
-        return fired, exact_cpu_seconds(self.pids), reads(self.process.pid)
+        return tasks_done(self.metrics, "TimerActiveTask"), exact_cpu_seconds(self.pids), reads(self.process.pid)
 
 
 def removals(node: Node, count: int, seconds: float) -> None:

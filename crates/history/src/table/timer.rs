@@ -9,10 +9,10 @@ use base::{Cell, Timestamp};
 use super::key::{Table, header, put_run, split, take_run, take_u64};
 use crate::run::RunKey;
 
-/// Wake-ups of one lane fire in the order of their times, and never wait for those of the other. A closed run may be
-/// in either, an open one only among the timers.
+/// Wake-ups of one lane never wait for those of the other. A closed run may be in either, an open one only among the timers.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Lane {
+    /// They fire in the order of their times.
     Timer,
     /// Of closed runs. After an outage millions may be overdue, and nobody waits for them: those go some of a cell at a time.
     Retention,

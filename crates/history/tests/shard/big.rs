@@ -86,9 +86,7 @@ impl Kv for CountingKv {
     }
 
     fn read_ahead(&self, (Ahead::Row(key) | Ahead::From(key)): Ahead<'_>) {
-        // The wake-ups of a cell lie side by side: the first read brings what the second needs.
-        let is_of_cell = matches!(key[2], TIMER_TABLE | RETENTION_TABLE);
-        self.counts.announced.lock().unwrap().insert(if is_of_cell { &key[..3] } else { key }.to_vec());
+        self.counts.announced.lock().unwrap().insert(key.to_vec());
     }
 
     fn write(&self, batch: Batch) -> Result<(), KvError> {

@@ -2,6 +2,7 @@
 //!
 //! One that is too early costs a read. None is ever too late.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeSet, VecDeque};
 use std::mem;
 
@@ -89,12 +90,13 @@ impl Edges {
     }
 
     /// A row is deleted. It would cost a look at its run.
-    pub(super) fn forget(&mut self, cell: Cell, at: Timestamp, key: impl Fn() -> Vec<u8>) {
+    pub(super) fn forget(&mut self, cell: Cell, at: Timestamp, key: impl FnOnce() -> Vec<u8>) {
         let place = self.place(cell);
         let Some(edge) = self.cells.get_mut(place).filter(|edge| !edge.needs_store()) else { return };
         let first = edge.rows.partition_point(|(other, _)| *other < at);
         let mut same_time = edge.rows.range(first..).take_while(|(other, _)| *other == at);
-        if let Some(later) = same_time.position(|(_, other)| **other == key()) {
+        let key = LazyCell::new(key);
+        if let Some(later) = same_time.position(|(_, other)| **other == **key) {
             edge.rows.remove(first + later);
         }
     }

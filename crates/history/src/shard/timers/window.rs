@@ -116,7 +116,7 @@ impl Window {
             let Some((at, cell)) = self.wanted() else { break };
             if !self.edges.of(cell).needs_store() {
                 let known = self.edges.set(cell, Edge::at(Timestamp::MAX)).rows;
-                rows += self.take(cell, known, 1, now)?;
+                rows += self.take(cell, known, true, now)?;
             } else if self.take_unapplied(cell, at) {
                 rows += 1;
             } else {
@@ -198,7 +198,7 @@ impl Window {
             }
             _ => {
                 let rows = page.iter().map(|(key, _)| Ok((time_of(key)?, key[..].into())));
-                self.take(cell, rows.collect::<Result<_, TimerError>>()?, usize::from(page.len() > rows_max), now)?
+                self.take(cell, rows.collect::<Result<_, TimerError>>()?, page.len() > rows_max, now)?
             }
         };
         for (_, at, _) in self.unapplied.iter().filter(|(.., run)| run.workflow.cell == cell) {
@@ -207,9 +207,15 @@ impl Window {
         Ok(taken)
     }
 
-    /// Moves the edge behind those of its next rows that are near, and says how many. One is to be `left` unless they are all.
-    fn take(&mut self, cell: Cell, mut rows: VecDeque<Row>, left: usize, now: Timestamp) -> Result<usize, TimerError> {
-        let count = rows.partition_point(|(at, _)| *at <= self.reach).min(rows.len() - left);
+    /// Moves the edge behind those of its next rows that are near, and says how many. If the cell `has_more`, the last of them stays.
+    fn take(
+        &mut self,
+        cell: Cell,
+        mut rows: VecDeque<Row>,
+        has_more: bool,
+        now: Timestamp,
+    ) -> Result<usize, TimerError> {
+        let count = rows.partition_point(|(at, _)| *at <= self.reach).min(rows.len() - usize::from(has_more));
         let near: Vec<_> = rows.drain(..count).collect();
         self.edges.set(cell, Edge::before(rows));
         for (_, key) in near {
