@@ -79,6 +79,8 @@ moments! {
     RequestsPutOff,
     /// A shard that was held got a demand for its tasks.
     TasksDemanded,
+    /// The rows of a short queue were read from its own cells.
+    TasksFetched,
     /// A task was found in the rows whose sticky queue nobody polls.
     TaskDiverted,
     /// A shard found out that matching might have forgotten it.

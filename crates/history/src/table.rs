@@ -18,6 +18,7 @@
 //! Integers are big-endian, so that byte order is their order. Ids are self-delimiting
 //! (see [`key`]), so that one run's rows share a prefix that no other run has.
 
+pub(crate) mod cells;
 pub(crate) mod current;
 pub(crate) mod event;
 pub(crate) mod expired;

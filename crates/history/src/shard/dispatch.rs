@@ -9,7 +9,7 @@
 //! then by age. What matching refuses waits here, and beyond a bound in the PENDING rows only.
 //! No queue may fill the room: at the bound, the longest leave the newest of their tasks to the
 //! rows, and their runs leave the cache. Those that matching holds back leave all if need be: queues without workers never
-//! hold up another. Once they have lost half of what they kept they are refilled: rows are read until they have as much again.
+//! hold up another. Once they have lost half of what they kept they are refilled: rows are read until they have as much again (`refills.rs`).
 //! What is in the rows only is counted, so that offers tell the whole backlog.
 //!
 //! A task whose run or activity has ended is withdrawn, here and from matching: no poll may ever come to find that out.
@@ -18,26 +18,31 @@ mod census;
 mod deserted;
 mod offers;
 mod queue;
+mod refills;
 mod task;
+#[cfg(test)]
+mod tests;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use api::internal::{TaskKind, TaskRef};
-use base::{Planted, PriorityLevel};
+use base::Planted;
 use execution::workflow::{Task, WorkflowTaskRef};
+use foldhash::fast::RandomState;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
+use indexmap::{IndexMap, IndexSet};
 use tokio::time::Instant;
 
 use self::census::Census;
 use self::deserted::{Deserted, for_normal_queue};
 use self::offers::Offered;
-use self::queue::{Cut, Place, Queue};
+use self::queue::{Place, Queue};
+use self::refills::Refilling;
 pub(super) use self::task::{QueueKey, reference};
 use self::task::{TaskKey, Waiting};
-use super::waiting::{Aim, Round};
 use crate::run::RunKey;
 
 /// A shard remembers so many times as many queues as it has room for tasks. Beyond that it forgets the dormant ones.
@@ -46,6 +51,10 @@ const QUEUES_PER_TASK: usize = 8;
 const REVIEW_OF_DORMANT: Duration = Duration::from_secs(60);
 /// The same for a task that found no room, whatever its queue.
 const REVIEW_OF_OVERFLOW: Duration = Duration::from_secs(1);
+
+/// A row that is read looks its queue up several times. Their order does not depend on the hash: a run of the loop is reproducible.
+type ByQueue<T> = IndexMap<Arc<QueueKey>, T, RandomState>;
+type Queues = IndexSet<Arc<QueueKey>, RandomState>;
 
 /// Where a task is that was pushed and not started.
 struct Standing {
@@ -57,9 +66,9 @@ struct Standing {
 pub(super) struct Dispatch {
     /// Tells matching this leader from others; never 0.
     tenure: u64,
-    queues: BTreeMap<Arc<QueueKey>, Queue>,
+    queues: ByQueue<Queue>,
     /// Queues that may have something to offer or to report.
-    ready: BTreeSet<Arc<QueueKey>>,
+    ready: Queues,
     /// Queues that wait for their turn to report.
     listed: VecDeque<Arc<QueueKey>>,
     /// When the next of them do.
@@ -74,10 +83,11 @@ pub(super) struct Dispatch {
     overflowed: bool,
     /// When all rows are to be read, whether there is room or not.
     review: Option<Instant>,
-    /// A queue with more tasks there has room again.
-    wants_more: bool,
-    /// Queues whose rows are being read, and how they were cut before. Meanwhile they take all that comes.
-    refilling: BTreeMap<Arc<QueueKey>, Cut>,
+    /// Queues that have got room for more of their tasks there. Some may have had them since.
+    wanting: Queues,
+    refilling: ByQueue<Refilling>,
+    /// The pass of the search is a fetch, or the last one was.
+    is_fetching: bool,
     /// Runs of which a task was left to the rows, since the last time that this was asked.
     left: Vec<RunKey>,
     census: Census,
@@ -93,8 +103,8 @@ impl Dispatch {
     pub(super) fn new(random: u64) -> Self {
         Self {
             tenure: random.max(1),
-            queues: BTreeMap::new(),
-            ready: BTreeSet::new(),
+            queues: ByQueue::default(),
+            ready: Queues::default(),
             listed: VecDeque::new(),
             next_reports: None,
             outstanding: foldhash::HashMap::default(),
@@ -103,8 +113,9 @@ impl Dispatch {
             last_place: 0,
             overflowed: false,
             review: None,
-            wants_more: false,
-            refilling: BTreeMap::new(),
+            wanting: Queues::default(),
+            refilling: ByQueue::default(),
+            is_fetching: false,
             left: Vec::new(),
             census: Census::default(),
             deserted: Deserted::default(),
@@ -118,11 +129,15 @@ impl Dispatch {
     pub(super) fn push(&mut self, run: &RunKey, task: &Task, tasks_max: usize) {
         let (queue, waiting) = (self.key_of(run, task), Waiting::of(run, task));
         let priority = waiting.priority();
-        if !self.outstanding.contains_key(&waiting.key) {
-            self.take(Arc::clone(&queue), waiting, tasks_max);
+        let is_new = !self.outstanding.contains_key(&waiting.key);
+        if is_new {
+            self.take(&queue, waiting, tasks_max);
         }
         if let Some(state) = self.queues.get_mut(&queue) {
             state.count_added(priority);
+        }
+        if is_new {
+            self.ready.insert(queue);
         }
     }
 
@@ -136,20 +151,24 @@ impl Dispatch {
 
     /// The same for one from the rows. Only these end a refill: new ones must not keep it from getting anywhere.
     pub(super) fn push_found(&mut self, run: &RunKey, task: &Task, tasks_max: usize) {
+        if self.is_passed_by_fetch(run, task) {
+            return;
+        }
         let task = &*self.deserted.divert(run, task);
         let (queue, waiting) = (self.key_of(run, task), Waiting::of(run, task));
         if !self.outstanding.contains_key(&waiting.key) {
-            self.census.find(&queue, &waiting);
-            self.take(Arc::clone(&queue), waiting, tasks_max);
+            let was_counted = self.uncount(&queue, &waiting);
+            // Most are only passed on the way to those of another queue.
+            if self.take(&queue, waiting, tasks_max) || !was_counted {
+                self.ready.insert(Arc::clone(&queue));
+            }
         }
-        let Some(&before) = self.refilling.get(&queue) else { return };
-        if let Some(state) = self.queues.get_mut(&queue)
-            && let cut = before.and(state.cut)
-            && state.has_enough(cut)
-        {
-            state.cut = Some(cut);
-            self.refilling.remove(&queue);
-        }
+        self.end_refill_if_enough(&queue);
+    }
+
+    /// Should the task stay in the rows, it is added again. Says whether it was counted.
+    fn uncount(&mut self, queue: &Arc<QueueKey>, task: &Waiting) -> bool {
+        if self.is_fetching { self.census.fetch(queue, task) } else { self.census.find(queue, task) }
     }
 
     /// Whether rows have to wait for an answer of matching: until then nobody knows which queues may give way to theirs.
@@ -162,7 +181,7 @@ impl Dispatch {
         let task = &*self.deserted.divert(run, task);
         let (queue, waiting) = (self.key_of(run, task), Waiting::of(run, task));
         if !self.outstanding.contains_key(&waiting.key) {
-            self.census.find(&queue, &waiting);
+            self.uncount(&queue, &waiting);
             self.census.add(&queue, &waiting, tasks_max * QUEUES_PER_TASK);
             self.ready.insert(queue);
         }
@@ -174,17 +193,17 @@ impl Dispatch {
         self.queues.get_key_value(&key).map_or_else(|| Arc::new(key), |(known, _)| Arc::clone(known))
     }
 
-    fn take(&mut self, queue: Arc<QueueKey>, task: Waiting, tasks_max: usize) {
-        if !self.keeps(&queue, task.priority(), tasks_max) {
-            self.census.add(&queue, &task, tasks_max * QUEUES_PER_TASK);
+    /// Says whether it waits here now.
+    fn take(&mut self, queue: &Arc<QueueKey>, task: Waiting, tasks_max: usize) -> bool {
+        if !self.keeps(queue, &task, tasks_max) {
+            self.census.add(queue, &task, tasks_max * QUEUES_PER_TASK);
             self.left.push(task.key.run);
-            self.ready.insert(queue);
-            return;
+            return false;
         }
         self.last_place += 1;
         let place = (task.priority(), self.last_place);
-        self.outstanding.insert(task.key.clone(), Standing { queue: Arc::clone(&queue), place: Some(place) });
-        let state = self.queues.entry(Arc::clone(&queue)).or_default();
+        self.outstanding.insert(task.key.clone(), Standing { queue: Arc::clone(queue), place: Some(place) });
+        let state = self.queues.entry(Arc::clone(queue)).or_default();
         // Tasks that matching has no room for must not hold up more urgent ones.
         if state.waiting.first_key_value().is_some_and(|(first, _)| place.0 < first.0) {
             state.pause = None;
@@ -192,13 +211,13 @@ impl Dispatch {
         self.begun += usize::from(state.waiting.is_empty() && state.pause.is_none());
         state.push(place, task);
         self.waiting += 1;
-        self.ready.insert(queue);
+        true
     }
 
     /// Whether a task of the queue waits here. If not, it is found in the PENDING rows later.
-    fn keeps(&mut self, queue: &QueueKey, priority: PriorityLevel, tasks_max: usize) -> bool {
+    fn keeps(&mut self, queue: &Arc<QueueKey>, task: &Waiting, tasks_max: usize) -> bool {
         let comes_after_cut =
-            |dispatch: &mut Self| dispatch.queues.get_mut(queue).is_some_and(|queue| queue.leaves(priority));
+            |dispatch: &mut Self| dispatch.queues.get_mut(queue).is_some_and(|queue| queue.leaves(task));
         if comes_after_cut(self) {
             return false;
         }
@@ -295,18 +314,18 @@ impl Dispatch {
         let TaskRef { scheduled_event_id, stamp, .. } = *reference;
         let key = TaskKey { run: run.clone(), kind, scheduled_event_id, stamp };
         let Some(Standing { queue, place }) = self.outstanding.remove(&key) else { return };
-        let Some(state) = self.queues.get_mut(&*queue) else { return };
+        let Some(state) = self.queues.get_mut(&queue) else { return };
         match place {
             // Its acceptance is still on the way here, or it is withdrawn.
             Some(place) => {
                 state.remove(&place);
                 self.waiting -= 1;
-                self.wants_more |= state.wants_more();
+                self.wanting.extend(state.wants_more().then(|| Arc::clone(&queue)));
             }
             None => state.out -= 1,
         }
         if state.is_idle() {
-            self.queues.remove(&*queue);
+            self.queues.swap_remove(&queue);
         } else if place.is_some() {
             self.ready.insert(queue);
         }
@@ -324,151 +343,10 @@ impl Dispatch {
             if let Some(queue) = self.queues.get_mut(key) {
                 queue.out = 0;
                 if queue.is_idle() {
-                    self.queues.remove(key);
+                    self.queues.swap_remove(key);
                 }
             }
         }
         true
-    }
-
-    /// Which PENDING rows must be read, since there is room for what was left to them.
-    pub(super) fn take_overflow(&mut self, tasks_max: usize) -> Option<Aim> {
-        let wants_all = self.review.take_if(|at| Instant::now() >= *at).is_some();
-        let has_room = self.wants_more || self.overflowed && self.waiting < tasks_max / 2;
-        if !has_room && !wants_all {
-            return None;
-        }
-        self.wants_more = false;
-        // Those that have run dry were cut when the room was short, and it may not be now.
-        let dry = self.queues.values().filter(|queue| queue.takes_more() && queue.waiting.is_empty()).count();
-        let share = (tasks_max.saturating_sub(self.waiting) / 2 / dry.max(1)).max(1);
-        self.queues.retain(|key, queue| {
-            if queue.takes_more()
-                && let Some(cut) = queue.cut.take()
-            {
-                let kept = if queue.waiting.is_empty() { cut.kept.max(share) } else { cut.kept };
-                self.refilling.insert(Arc::clone(key), Cut { kept, ..cut });
-            }
-            !queue.is_idle()
-        });
-        Some(if std::mem::take(&mut self.overflowed) || wants_all { Aim::All } else { Aim::Refill })
-    }
-
-    /// Whether some queue wants more of its rows.
-    pub(super) fn is_refilling(&self) -> bool {
-        !self.refilling.is_empty()
-    }
-
-    /// The search goes on at the first cell, or has ended.
-    pub(super) fn end(&mut self, round: Round) {
-        self.census.end(round);
-        if round == Round::Whole {
-            self.ready.extend(self.queues.keys().cloned());
-        }
-    }
-
-    /// All rows were read: who has not got enough has all there is, or was cut anew.
-    pub(super) fn found_all(&mut self, has_skipped_some: bool) {
-        self.refilling.clear();
-        if !has_skipped_some && !self.overflowed {
-            self.census.retain(|key| self.queues.get(key).is_some_and(|queue| queue.cut.is_some()));
-            self.ready.extend(self.queues.keys().cloned());
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use base::Timestamp;
-    use execution::workflow::ActivityTaskRef;
-    use temporalio_protos::temporal::api::common::v1::Priority;
-
-    use super::*;
-    use crate::run::WorkflowKey;
-
-    fn task(queue: &str, number: i64) -> (RunKey, Task) {
-        let task = ActivityTaskRef {
-            task_queue: queue.into(),
-            scheduled_event_id: number,
-            stamp: 0,
-            scheduled_time: Timestamp::from_millis(number.unsigned_abs()),
-            priority: None,
-        };
-        (WorkflowKey::new("ns", "x").run("r"), Task::Activity(task))
-    }
-
-    fn push(dispatch: &mut Dispatch, queue: &str, numbers: std::ops::Range<i64>) {
-        for number in numbers {
-            let (run, task) = task(queue, number);
-            dispatch.push_found(&run, &task, 16);
-        }
-    }
-
-    fn waiting(dispatch: &Dispatch, queue: &str) -> Vec<i64> {
-        let found = dispatch.queues.iter().find(|(key, _)| key.task_queue == queue);
-        found.map_or(vec![], |(_, queue)| queue.waiting.values().map(|task| task.key.scheduled_event_id).collect())
-    }
-
-    fn start(dispatch: &mut Dispatch, queue: &str, number: i64) {
-        let (run, task) = task(queue, number);
-        dispatch.forget(&run, TaskKind::Activity, &reference(&run, &task));
-    }
-
-    #[test]
-    fn what_has_no_room_is_looked_for_once_there_is_some() {
-        let mut dispatch = Dispatch::new(1);
-        push(&mut dispatch, "dead", 0..40);
-        push(&mut dispatch, "alive", 100..103);
-        assert_eq!(waiting(&dispatch, "dead"), (0..8).collect::<Vec<_>>(), "the oldest stay, without a gap");
-        assert_eq!(waiting(&dispatch, "alive"), [100, 101, 102], "a short queue is not cut for a long one");
-        // Nobody takes any: reading the rows again would only find the same.
-        for _ in 0..3 {
-            assert_eq!(dispatch.take_overflow(16), None);
-            push(&mut dispatch, "alive", 103..104);
-            start(&mut dispatch, "alive", 103);
-        }
-        for number in 0..4 {
-            start(&mut dispatch, "dead", number);
-            assert_eq!(dispatch.take_overflow(16), None);
-        }
-        start(&mut dispatch, "dead", 4);
-        assert_eq!(dispatch.take_overflow(16), Some(Aim::Refill));
-        push(&mut dispatch, "dead", 5..40);
-        assert_eq!(waiting(&dispatch, "dead"), (5..13).collect::<Vec<_>>());
-        assert!(!dispatch.is_refilling(), "it has as many as it had");
-        assert_eq!(dispatch.take_overflow(16), None);
-    }
-
-    #[test]
-    fn urgent_tasks_are_looked_for_while_others_still_wait() {
-        let mut dispatch = Dispatch::new(1);
-        let push_urgent = |dispatch: &mut Dispatch, numbers: std::ops::Range<i64>| {
-            for (run, mut task) in numbers.map(|number| task("q", number)) {
-                let Task::Activity(activity) = &mut task else { unreachable!() };
-                activity.priority = Some(Priority { priority_key: 1, ..Priority::default() });
-                dispatch.push_found(&run, &task, 16);
-            }
-        };
-        push_urgent(&mut dispatch, 0..40);
-        (0..5).for_each(|number| start(&mut dispatch, "q", number));
-        assert_eq!(dispatch.take_overflow(16), Some(Aim::Refill));
-        push(&mut dispatch, "q", 100..107);
-        push_urgent(&mut dispatch, 8..13);
-        assert!(!dispatch.is_refilling());
-        (5..10).for_each(|number| start(&mut dispatch, "q", number));
-        assert_eq!(dispatch.take_overflow(16), Some(Aim::Refill), "or the seven go before those in the rows");
-    }
-
-    #[test]
-    fn more_queues_than_places_take_turns() {
-        let mut dispatch = Dispatch::new(1);
-        for queue in 0..20 {
-            push(&mut dispatch, &queue.to_string(), queue..queue + 1);
-        }
-        assert_eq!((dispatch.waiting, dispatch.take_overflow(16)), (16, None));
-        for queue in 0..9 {
-            start(&mut dispatch, &queue.to_string(), queue);
-        }
-        assert_eq!(dispatch.take_overflow(16), Some(Aim::All));
     }
 }

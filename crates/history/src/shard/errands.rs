@@ -30,6 +30,7 @@ use super::kinds::Kind;
 use super::leader::{Fault, Leader, Stop};
 use crate::errand::{self, Verdict};
 use crate::run::RunKey;
+use crate::table::cells::CellSet;
 
 /// Doublings of the pause between two tries.
 const DOUBLINGS_MAX: u32 = 20;
@@ -126,8 +127,8 @@ pub(super) struct Errands {
     new: Line,
     repeated: Line,
     paused: BTreeSet<(Instant, Lane)>,
-    /// Since the last refill began, one was left to its row.
-    overflowed: bool,
+    /// Where one was left to its row since the last refill began. Other cells may have a long backlog of tasks.
+    left: CellSet,
     refill: Option<Refill>,
     pub(super) tries: FuturesUnordered<BoxFuture<'static, Tried>>,
 }
@@ -143,9 +144,9 @@ impl Errands {
             return;
         }
         if self.entries.len() >= errands_max {
-            self.overflowed = true;
             // One that has failed for long is found again. It must not shut out those that can be done.
-            let Some((_, failing)) = self.paused.pop_last() else { return };
+            let Some((_, failing)) = self.paused.pop_last() else { return self.left.insert(run.workflow.cell) };
+            self.left.insert(failing.run.workflow.cell);
             self.entries.remove(&failing);
         }
         let repeated = origin == Origin::Found;

@@ -8,7 +8,7 @@ use execution::workflow::Task;
 use execution::{batch, schedule};
 use tokio::time::Instant;
 
-pub(super) use self::search::{Aim, Round, Search};
+pub(super) use self::search::{Aim, Course, Round, Search};
 use super::errands::{Errand, Origin};
 use super::flood::Remains;
 use super::leader::{Fault, Leader, Stop};
@@ -66,8 +66,10 @@ impl Leader {
     /// Offers the tasks of runs whose PENDING rows were read.
     pub(super) fn scan_pending(&mut self) -> Result<Remains, Stop> {
         let is_applied = |index| self.unapplied.first_index().is_none_or(|unapplied| index < unapplied);
-        if self.search.awaited().is_some_and(is_applied) && self.search.begin() {
-            self.dispatch.end(Round::Partial);
+        if self.search.awaited().is_some_and(is_applied)
+            && let Some(course) = self.search.begin()
+        {
+            self.dispatch.begin(course);
         }
         let tasks_max = self.context.config.dispatch_tasks_max;
         if self.dispatch.is_busy(tasks_max) {

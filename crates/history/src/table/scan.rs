@@ -1,8 +1,12 @@
 //! A scan of one table over many cells, in slices, so that no turn of whoever reads is long.
 
+use std::iter;
+
 use base::{Cell, CellRange};
 use bytes::Bytes;
 use storage::{Ahead, Kv, KvError, Pairs, Scan};
+
+use super::cells::CellSet;
 
 /// Cells looked at in one slice; most have nothing. No read goes further: what was deleted and not yet compacted away
 /// costs as much to pass over as what is there.
@@ -23,6 +27,8 @@ const BYTES_PER_SLICE: usize = 1 << 20;
 /// Goes through cells, and leaps over those in which the store has nothing at all.
 pub(crate) struct CellWalk {
     cells: CellRange,
+    /// None: all of them.
+    among: Option<CellSet>,
     next_cell: u16,
     /// Cells without rows just before `next_cell`, up to `empty_max`.
     empty: usize,
@@ -32,7 +38,17 @@ pub(crate) struct CellWalk {
 
 impl CellWalk {
     pub(crate) fn new(cells: CellRange) -> Self {
-        Self { cells, next_cell: cells.start, empty: 0, empty_max: EMPTY_CELLS_USUAL }
+        Self { cells, among: None, next_cell: cells.start, empty: 0, empty_max: EMPTY_CELLS_USUAL }
+    }
+
+    fn among(cells: CellRange, among: CellSet) -> Self {
+        let start = among.first_from(cells.start).unwrap_or(cells.end);
+        Self { among: Some(among), ..Self::new(CellRange { start, ..cells }) }
+    }
+
+    /// The first of the walk that is `start` or later, or the end.
+    fn first_from(&self, start: u16) -> u16 {
+        self.among.as_ref().map_or(Some(start), |among| among.first_from(start)).unwrap_or(u16::MAX).min(self.cells.end)
     }
 
     pub(crate) fn is_done(&self) -> bool {
@@ -50,22 +66,28 @@ impl CellWalk {
             let used = next_used(kv, self.next_cell, slice_end)?;
             self.empty_max = if used == self.next_cell { 2 * self.empty_max } else { EMPTY_CELLS_USUAL };
             self.empty = if used < slice_end { 0 } else { self.empty_max };
-            self.next_cell = used;
+            self.next_cell = self.first_from(used);
         }
         Ok(Cell::new(self.next_cell).filter(|_| self.next_cell < slice_end))
     }
 
     /// Those that the device is asked for before it is read.
     pub(crate) fn ahead(&self) -> impl Iterator<Item = Cell> {
-        let last = self.next_cell + CELLS_AHEAD;
-        let first = if self.next_cell == self.cells.start { self.cells.start } else { last };
-        (first..self.cells.end.min(last + 1)).filter_map(Cell::new)
+        let all = iter::successors(Some(self.next_cell), |cell| Some(self.first_from(cell + 1)));
+        let announced = if self.next_cell == self.cells.start { 0 } else { CELLS_AHEAD };
+        let next = all.take(usize::from(CELLS_AHEAD) + 1).skip(announced.into());
+        next.filter(|cell| *cell < self.cells.end).filter_map(Cell::new)
     }
 
     /// It was read.
     pub(crate) fn leave(&mut self, had_rows: bool) {
         self.empty = if had_rows { 0 } else { self.empty + 1 };
-        self.next_cell += 1;
+        self.next_cell = self.first_from(self.next_cell + 1);
+    }
+
+    /// It has more rows than were read, and is the next again.
+    fn return_to(&mut self, cell: u16) {
+        (self.next_cell, self.empty) = (cell, 0);
     }
 }
 
@@ -82,6 +104,11 @@ impl CellScan {
         Self { walk: CellWalk::new(cells), start: None, rows_max: ROWS_PER_SLICE }
     }
 
+    /// Of those `cells` only some are read.
+    pub(crate) fn among(cells: CellRange, among: CellSet) -> Self {
+        Self { walk: CellWalk::among(cells, among), ..Self::new(cells) }
+    }
+
     pub(crate) fn is_done(&self) -> bool {
         self.walk.is_done()
     }
@@ -94,7 +121,7 @@ impl CellScan {
 
     /// The next slice begins with the row of this key, which the last one gave.
     pub(crate) fn return_to(&mut self, key: Bytes) {
-        self.walk.next_cell = cell_of(&key);
+        self.walk.return_to(cell_of(&key));
         self.start = Some(key);
     }
 
@@ -125,7 +152,7 @@ impl CellScan {
             let had_rows = !page.is_empty();
             rows.extend(page);
             if self.start.is_some() {
-                self.walk.empty = 0;
+                self.walk.return_to(cell.index());
                 break;
             }
             self.walk.leave(had_rows);
@@ -153,8 +180,8 @@ fn behind(key: &Bytes) -> Bytes {
 #[cfg(test)]
 mod tests {
     use std::ops::Bound;
-    use std::sync::Arc;
     use std::sync::atomic::{AtomicU16, AtomicUsize, Ordering};
+    use std::sync::{Arc, Mutex};
 
     use storage::{Batch, KvSnapshot, MemoryKv};
 
@@ -165,10 +192,12 @@ mod tests {
     }
 
     /// Knows how many reads there were, and how many cells the widest went over.
+    #[derive(Default)]
     struct CountedReads {
         kv: MemoryKv,
         reads: AtomicUsize,
         widest: AtomicU16,
+        announced: Mutex<Vec<u16>>,
     }
 
     impl Kv for CountedReads {
@@ -185,7 +214,9 @@ mod tests {
             self.kv.scan(scan)
         }
 
-        fn read_ahead(&self, _: Ahead<'_>) {}
+        fn read_ahead(&self, (Ahead::Row(key) | Ahead::From(key)): Ahead<'_>) {
+            self.announced.lock().unwrap().push(cell_of(&key.to_vec().into()));
+        }
 
         fn write(&self, batch: Batch) -> Result<(), KvError> {
             self.kv.write(batch)
@@ -239,7 +270,7 @@ mod tests {
 
     #[test]
     fn unused_cells_are_passed_over_with_one_read_for_each_slice() {
-        let kv = CountedReads { kv: MemoryKv::new(), reads: AtomicUsize::new(0), widest: AtomicU16::new(0) };
+        let kv = CountedReads::default();
         let mut scan = CellScan::new(CellRange { start: 0, end: 1000 });
         let mut slices = 0;
         while !scan.is_done() {
@@ -253,7 +284,7 @@ mod tests {
 
     #[test]
     fn where_every_cell_is_used_slices_are_short_and_hardly_any_read_tries_to_pass_some_over() {
-        let kv = CountedReads { kv: MemoryKv::new(), reads: AtomicUsize::new(0), widest: AtomicU16::new(0) };
+        let kv = CountedReads::default();
         let mut batch = Batch::default();
         (0..1000_u16).for_each(|cell| batch.put(cell.to_be_bytes().to_vec(), Bytes::new()));
         kv.write(batch).unwrap();
@@ -265,6 +296,22 @@ mod tests {
             slices += 1;
         }
         assert_eq!((slices, kv.reads.into_inner()), (1000_usize.div_ceil(READS_PER_SLICE), 1000 + 6));
+    }
+
+    #[test]
+    fn of_some_cells_each_is_announced_and_read_once_and_no_other() {
+        let (kv, mut batch) = (CountedReads::default(), Batch::default());
+        (0..1000_u16).for_each(|cell| batch.put(cell.to_be_bytes().to_vec(), Bytes::new()));
+        kv.write(batch).unwrap();
+        let among: Vec<u16> = (7..40).chain((300..1000).step_by(70)).collect();
+        let mut scan = CellScan::among(CellRange { start: 0, end: 1000 }, among.iter().copied().collect());
+        let mut seen = Vec::new();
+        while !scan.is_done() {
+            seen.extend(scan.slice(&kv, range).unwrap().iter().map(|(key, _)| cell_of(key)));
+        }
+        assert_eq!((&seen, kv.reads.into_inner()), (&among, among.len()));
+        assert_eq!(kv.announced.into_inner().unwrap(), among);
+        assert!(CellScan::among(CellRange { start: 0, end: 1000 }, CellSet::default()).is_done());
     }
 
     #[test]

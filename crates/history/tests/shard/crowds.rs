@@ -94,6 +94,29 @@ fn errands_that_fail_do_not_shut_out_the_others() {
 }
 
 #[test]
+fn errands_without_room_are_looked_for_in_their_own_cell() {
+    let mut world = world();
+    world.config.errands_max = 16;
+    world.live(async |life| {
+        let client = &life.client;
+        client.start("sender").await;
+        let task = client.poll_workflow(QUEUE).await;
+        for number in 0..200 {
+            client.start(&format!("waits-{number}")).await;
+        }
+        // A new leader reads all rows, and some again.
+        sleep(2 * world.config.adoption_window).await;
+        let reads = || world.counts.pending_reads.load(Ordering::Relaxed);
+        let before = reads();
+        client.complete(&task, (0..40).map(|_| signal_external("waits-0", "s")).collect()).await.unwrap();
+        sleep(MINUTE).await;
+        let events = client.history("waits-0").await;
+        assert_eq!(events.iter().filter(|kind| **kind == E::WorkflowExecutionSignaled).count(), 40);
+        assert!((1..=4).contains(&(reads() - before)), "{}", reads() - before);
+    });
+}
+
+#[test]
 fn errands_without_room_wait_for_no_nap() {
     let mut world = world();
     world.config.errands_max = 16;

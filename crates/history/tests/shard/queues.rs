@@ -112,6 +112,24 @@ fn a_worker_that_comes_gets_its_tasks_from_the_rows_at_once() {
 }
 
 #[test]
+fn a_short_queue_costs_the_rows_of_its_own_cells_and_no_others() {
+    let mut world = world();
+    // It is short even if one shard has all its tasks.
+    (world.config.dispatch_tasks_max, world.config.verify_rows) = (2 * TASKS, false);
+    world.live(async |life| {
+        life.matching.limit(0);
+        start(life, 0..QUEUES).await;
+        let reads = || world.counts.pending_reads.load(Ordering::Relaxed);
+        for number in 0..QUEUES / 4 {
+            let before = reads();
+            life.matching.exempt(&queue(number));
+            drain(life, &queue(number), TASKS).await;
+            assert!(reads() - before <= TASKS, "{} reads for queue {number}", reads() - before);
+        }
+    });
+}
+
+#[test]
 fn queues_that_a_shard_had_to_forget_are_found_again() {
     world().live(async |life| {
         life.matching.limit(0);

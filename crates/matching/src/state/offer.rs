@@ -76,7 +76,7 @@ impl Slot {
         waiting.is_some()
     }
 
-    /// Gives room to those in line, for about as many tasks as were taken lately: a shard may have to read all its
+    /// Gives room to those in line, for about as many tasks as were taken lately: a shard may have to read many
     /// rows for each demand.
     pub(super) fn demand(&mut self, key: &Key, windows: Windows, leases: &mut Leases, now: Duration) {
         while let Some(rank) = self.line.first() {

@@ -2,9 +2,8 @@
 //!
 //! Counting them as they go there and come back is not enough: nobody tells of one whose run is terminated meanwhile.
 //! But the search goes round the rows anyway. So they are counted apart, those that it has passed in this round and
-//! those ahead of it; what is still ahead at the end of a whole round is not there any more.
+//! those ahead of it; what is still ahead at the end of a whole round is not there any more. A fetch is no part of any round.
 
-use std::collections::BTreeMap;
 use std::mem;
 use std::sync::Arc;
 
@@ -33,10 +32,16 @@ struct Sides {
     ahead: Count,
 }
 
+impl Sides {
+    fn get(&mut self, is_passed: bool) -> &mut Count {
+        if is_passed { &mut self.passed } else { &mut self.ahead }
+    }
+}
+
 #[derive(Default)]
 pub(super) struct Census {
-    /// Most have tasks of one priority, and there may be very many.
-    queues: BTreeMap<Arc<QueueKey>, Vec<(PriorityLevel, Sides)>>,
+    /// Most have tasks of one priority, and there may be very many. Its order is never seen.
+    queues: foldhash::HashMap<Arc<QueueKey>, Vec<(PriorityLevel, Sides)>>,
     /// Where the search has last found a task in this round. All of that cell counts as passed.
     reached: Option<Cell>,
 }
@@ -52,17 +57,29 @@ impl Census {
             all.push((task.priority(), Sides::default()));
             all.len() - 1
         });
-        let sides = &mut all[index].1;
-        let side = if Some(task.key.run.workflow.cell) <= self.reached { &mut sides.passed } else { &mut sides.ahead };
+        let side = all[index].1.get(Some(task.cell()) <= self.reached);
         *side = side.and(Count { tasks: 1, oldest: Some(task.scheduled_time) });
     }
 
-    /// The search has come to a task that is in the rows only. Should it stay there, it is added again.
-    pub(super) fn find(&mut self, queue: &QueueKey, task: &Waiting) {
-        self.reached = Some(task.key.run.workflow.cell);
+    /// A round has come to a task that is in the rows only. Says whether it was counted.
+    pub(super) fn find(&mut self, queue: &Arc<QueueKey>, task: &Waiting) -> bool {
+        self.reached = Some(task.cell());
+        self.subtract(queue, task, false)
+    }
+
+    /// The same for a fetch, which may be before the round or behind it.
+    pub(super) fn fetch(&mut self, queue: &Arc<QueueKey>, task: &Waiting) -> bool {
+        self.subtract(queue, task, Some(task.cell()) <= self.reached)
+    }
+
+    fn subtract(&mut self, queue: &Arc<QueueKey>, task: &Waiting, is_passed: bool) -> bool {
         let mut all = self.queues.get_mut(queue).into_iter().flatten();
-        let Some((_, Sides { ahead, .. })) = all.find(|(priority, _)| *priority == task.priority()) else { return };
-        *ahead = if ahead.tasks > 1 { Count { tasks: ahead.tasks - 1, ..*ahead } } else { Count::default() };
+        let Some((_, sides)) = all.find(|(priority, _)| *priority == task.priority()) else { return false };
+        let before = mem::take(sides.get(is_passed));
+        if before.tasks > 1 {
+            *sides.get(is_passed) = Count { tasks: before.tasks - 1, ..before };
+        }
+        before.tasks > 0
     }
 
     /// All are ahead of the search again.
@@ -81,6 +98,20 @@ impl Census {
     /// The others are known to have no tasks there.
     pub(super) fn retain(&mut self, may_have_some: impl Fn(&QueueKey) -> bool) {
         self.queues.retain(|queue, _| may_have_some(queue));
+    }
+
+    /// It is known to have no tasks there.
+    pub(super) fn remove(&mut self, queue: &QueueKey) {
+        self.queues.remove(queue);
+    }
+
+    pub(super) fn shrink(&mut self) {
+        self.queues.shrink_to_fit();
+    }
+
+    /// Of all priorities.
+    pub(super) fn tasks(&self, queue: &QueueKey) -> u64 {
+        self.of(queue).map(|(_, count)| count.tasks).sum()
     }
 
     pub(super) fn of(&self, queue: &QueueKey) -> impl Iterator<Item = (PriorityLevel, Count)> {

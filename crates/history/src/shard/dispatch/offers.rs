@@ -22,6 +22,9 @@ use super::queue::{Pause, Queue};
 use super::{Dispatch, QueueKey};
 use crate::shard::{Context, count};
 
+/// For so many queues a table keeps its room.
+const PLACES_MIN: usize = 64;
+
 /// What came of an offer.
 pub(in crate::shard) struct Offered {
     queue: Arc<QueueKey>,
@@ -33,12 +36,13 @@ impl Dispatch {
     pub(in crate::shard) fn pump(&mut self, context: &Context) {
         let (config, now) = (&context.config, Instant::now());
         self.begun = 0;
-        while let Some(key) = self.ready.pop_first() {
+        while let Some(key) = self.ready.pop() {
             self.attend(key, now, context);
         }
         if self.next_check.is_none_or(|at| now >= at) {
             self.next_check = Some(now + config.lease_check);
             self.check_leases(now, context);
+            self.shrink();
         }
         if self.next_reports.take_if(|at| now >= *at).is_some() {
             for key in self.listed.drain(..config.reports_max.min(self.listed.len())).collect::<Vec<_>>() {
@@ -54,15 +58,25 @@ impl Dispatch {
         self.next_reports.into_iter().chain(self.next_check.filter(|_| !self.queues.is_empty())).min()
     }
 
+    /// Tables that once had very many queues give their memory back.
+    fn shrink(&mut self) {
+        if self.queues.capacity() > PLACES_MIN + 8 * self.queues.len() {
+            self.queues.shrink_to_fit();
+            self.ready.shrink_to_fit();
+            self.wanting.shrink_to_fit();
+            self.census.shrink();
+        }
+    }
+
     /// Something has happened to the queue.
     fn attend(&mut self, key: Arc<QueueKey>, now: Instant, context: &Context) {
         // The answer brings it here again.
         let Some(queue) = self.queues.get(&key).filter(|queue| queue.offered.is_none()) else { return };
-        let in_rows = || self.census.of(&key).map(|(_, count)| count.tasks).sum();
+        let in_rows = || self.census.tasks(&key);
         if queue.pause.is_none() && !(queue.waiting.is_empty() && queue.withdrawn.is_empty()) {
             self.send(key, now, context);
         } else if queue.is_idle() {
-            self.queues.remove(&key);
+            self.queues.swap_remove(&key);
         } else if queue.pause == Some(Pause::Failed) || queue.has_news(in_rows()) {
             self.list(key);
         }
@@ -186,7 +200,7 @@ impl Dispatch {
             let is_refused = accepted < sent.len();
             queue.pause = answer.is_held.then_some(Pause::Held).or(is_refused.then_some(Pause::Failed));
         }
-        self.wants_more |= queue.wants_more();
+        self.wanting.extend(queue.wants_more().then(|| Arc::clone(key)));
     }
 
     pub(in crate::shard) fn on_demands(&mut self, request: DemandTasks) -> Result<(), Error> {
@@ -199,7 +213,7 @@ impl Dispatch {
             let Some(queue) = self.queues.get_mut(&key) else { continue };
             Reached::TasksDemanded.note();
             (queue.pause, queue.room, queue.is_demanded) = (None, Some(room), queue.offered.is_some());
-            self.wants_more |= queue.wants_more();
+            self.wanting.extend(queue.wants_more().then(|| Arc::clone(&key)));
             self.ready.insert(key);
         }
         Ok(())

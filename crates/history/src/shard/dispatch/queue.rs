@@ -7,6 +7,7 @@ use base::{PriorityLevel, Timestamp};
 
 use super::census::Count;
 use super::task::Waiting;
+use crate::table::cells::CellSet;
 
 /// Where a task stands: by priority, then by arrival.
 pub(super) type Place = (PriorityLevel, u64);
@@ -65,6 +66,8 @@ pub(super) struct Queue {
     /// As in the last answer; 0 when nothing is promised.
     pub(super) lease: u64,
     pub(super) cut: Option<Cut>,
+    /// All in which a task was left to the rows since the cut began.
+    pub(super) cells: CellSet,
 }
 
 impl Queue {
@@ -107,10 +110,12 @@ impl Queue {
     }
 
     /// Leaves a new task to the PENDING rows if it comes after some that are there only, and says so.
-    pub(super) fn leaves(&mut self, priority: PriorityLevel) -> bool {
+    pub(super) fn leaves(&mut self, task: &Waiting) -> bool {
+        let priority = task.priority();
         let is_last = self.is_dormant() || self.waiting.last_key_value().is_some_and(|(last, _)| priority >= last.0);
         let Some(cut) = self.cut.as_mut().filter(|_| is_last) else { return false };
         cut.priority = cut.priority.min(priority);
+        self.cells.insert(task.cell());
         true
     }
 
@@ -149,12 +154,13 @@ impl Queue {
     pub(super) fn cut_to(&mut self, share: usize) -> Option<Waiting> {
         let place = *self.waiting.keys().next_back().filter(|_| self.waiting.len() > share)?;
         self.cut = Some(Cut { kept: share, priority: place.0 }.and(self.cut));
-        let task = self.remove(&place);
+        let task = self.remove(&place)?;
+        self.cells.insert(task.cell());
         if self.waiting.is_empty() {
             // An empty map keeps its last node, which is larger than all else here.
             self.waiting = BTreeMap::new();
         }
-        task
+        Some(task)
     }
 
     pub(super) fn count_added(&mut self, priority: PriorityLevel) {

@@ -3,14 +3,14 @@
 
 use api::internal::demand_tasks::Demand;
 use api::internal::{PartitionKey, TaskKind, TaskRef};
-use base::{NamespaceId, PriorityLevel, Timestamp};
+use base::{Cell, NamespaceId, PriorityLevel, Timestamp};
 use execution::workflow::{ActivityTaskRef, Task, WorkflowTaskRef};
 use temporalio_protos::temporal::api::common::v1::Priority;
 
 use crate::run::RunKey;
 
-/// A task queue as the shard sees it; ordered, so that a run of the loop is reproducible.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+/// A task queue as the shard sees it.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(in crate::shard) struct QueueKey {
     pub(super) namespace_id: NamespaceId,
     pub(super) task_queue: String,
@@ -90,6 +90,10 @@ impl Waiting {
             normal_queue: normal_queue.map(Box::from),
             priority: priority.cloned().map(Box::new),
         }
+    }
+
+    pub(super) fn cell(&self) -> Cell {
+        self.key.run.workflow.cell
     }
 
     pub(super) fn priority(&self) -> PriorityLevel {

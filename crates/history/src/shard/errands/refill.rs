@@ -1,4 +1,4 @@
-//! Errands for which there was no room are found again in the PENDING rows.
+//! Errands for which there was no room are found again in the PENDING rows of their cells.
 //!
 //! A pass stands still while there is none, so that a run is read about once however many wait. If it stands for long,
 //! errands that fail make room: their turn comes again with the next pass.
@@ -24,19 +24,23 @@ pub(super) struct Refill {
 impl Errands {
     /// Whether no more than `entries_max` are left, if need be without those that fail.
     fn has_room(&mut self, refill: &mut Refill, entries_max: usize, patience: Duration) -> bool {
-        let before = self.entries.len();
-        if before > entries_max && refill.moved.elapsed() < patience {
+        let is_full = self.entries.len() > entries_max;
+        if is_full && refill.moved.elapsed() < patience {
             return false;
         }
         refill.moved = Instant::now();
-        if before > entries_max {
+        if is_full {
             // A batch job has few, and gives them up by the count of their tries.
-            self.entries.retain(|_, entry| {
-                entry.tries == 0 || entry.place == Place::UnderWay || matches!(entry.errand, Errand::Batch(_))
+            self.entries.retain(|lane, entry| {
+                let stays =
+                    entry.tries == 0 || entry.place == Place::UnderWay || matches!(entry.errand, Errand::Batch(_));
+                if !stays {
+                    self.left.insert(lane.run.workflow.cell);
+                }
+                stays
             });
             self.paused.retain(|(_, lane)| self.entries.contains_key(lane));
             self.repeated.waiting.retain(|lane| self.entries.contains_key(lane));
-            self.overflowed |= self.entries.len() < before;
         }
         self.entries.len() <= entries_max
     }
@@ -45,8 +49,8 @@ impl Errands {
 impl Leader {
     /// One slice. Says whether there is another one now.
     pub(in crate::shard) fn refill_errands(&mut self) -> Result<bool, Stop> {
-        if self.errands.refill.is_none() && std::mem::take(&mut self.errands.overflowed) {
-            let scan = CellScan::new(self.context.cells);
+        if self.errands.refill.is_none() && !self.errands.left.is_empty() {
+            let scan = CellScan::among(self.context.cells, std::mem::take(&mut self.errands.left));
             self.errands.refill = Some(Refill { scan, after_seq: self.committed_seq, moved: Instant::now() });
         }
         let may_read = self.store_has(self.errands.refill.as_ref().map_or(0, |refill| refill.after_seq));
@@ -67,5 +71,34 @@ impl Leader {
         }
         self.errands.refill = Some(refill).filter(|refill| !refill.scan.is_done());
         Ok(has_room)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use execution::schedule;
+
+    use super::super::{Lane, Origin};
+    use super::*;
+    use crate::run::WorkflowKey;
+
+    #[test]
+    fn the_cell_of_each_errand_that_is_given_up_is_read() {
+        let runs =
+            ["fails", "fails too", "takes its place", "finds none"].map(|id| WorkflowKey::new("ns", id).run("r"));
+        let cells = |places: &[usize]| places.iter().map(|place| runs[*place].workflow.cell.index()).collect();
+        let (mut errands, errand) = (Errands::default(), Errand::Schedule(schedule::Errand::Start(1)));
+        for (run, pause) in runs.iter().zip([1, 60].map(Duration::from_secs)) {
+            errands.push(run, errand, Origin::Decided, 2);
+            errands.sent(&Lane::new(run, errand));
+            errands.pause(Lane::new(run, errand), pause, pause);
+        }
+        errands.push(&runs[2], errand, Origin::Decided, 2);
+        assert_eq!(errands.left, cells(&[1]));
+        let scan = CellScan::new(base::CellRange::part(0, 1));
+        assert!(errands.has_room(&mut Refill { scan, after_seq: 0, moved: Instant::now() }, 1, Duration::ZERO));
+        assert_eq!(errands.left, cells(&[0, 1]));
+        errands.push(&runs[3], errand, Origin::Decided, 1);
+        assert_eq!(errands.left, cells(&[0, 1, 3]));
     }
 }

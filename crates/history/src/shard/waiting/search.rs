@@ -7,18 +7,32 @@ use base::{Cell, CellRange};
 use bytes::Bytes;
 use storage::{Kv, KvError, Pairs};
 
+use crate::table::cells::CellSet;
 use crate::table::pending;
 use crate::table::scan::{CellScan, cell_of};
 
 /// Why rows are read.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub(in crate::shard) enum Aim {
     /// Those cells again in which tasks were skipped, since workers might have had them.
     Skipped,
     /// Until queues that were cut have enough again; all rows at most.
     Refill,
+    /// These cells, which have all tasks of some short queues.
+    Fetch(CellSet),
     /// All rows.
     All,
+}
+
+/// Where a pass begins.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(in crate::shard) enum Course {
+    /// With a new round.
+    FromFirst,
+    /// Where the last refill has ended.
+    Onward,
+    /// Outside of the round, which goes on afterwards.
+    Aside,
 }
 
 /// How much was read since the search was last at the first cell.
@@ -67,7 +81,7 @@ impl Search {
 
     /// The index of the log that the next pass waits for.
     pub(in crate::shard) fn awaited(&self) -> Option<u64> {
-        self.wanted.map(|(_, index)| index)
+        self.wanted.as_ref().map(|(_, index)| *index)
     }
 
     pub(super) fn is_under_way(&self) -> bool {
@@ -82,26 +96,27 @@ impl Search {
         self.skipped = self.skipped.max(Some(cell));
     }
 
-    /// Begins what is wanted. Says whether that is at the first cell.
-    pub(super) fn begin(&mut self) -> bool {
-        let Some((aim, _)) = self.wanted.take() else { return false };
+    /// Begins what is wanted.
+    pub(super) fn begin(&mut self) -> Option<Course> {
+        let (aim, _) = self.wanted.take()?;
         let up_to = |last: u16| CellScan::new(CellRange { start: self.cells.start, end: last + 1 });
-        let mut pass = Pass { aim, scan: CellScan::new(self.cells), is_to_end: true, rest: None };
-        match (aim, self.skipped, &self.cursor) {
-            (Aim::Skipped, Some(last), _) => (pass.scan, pass.is_to_end) = (up_to(last.index()), false),
+        let (mut scan, mut is_to_end, mut rest) = (CellScan::new(self.cells), true, None);
+        let mut course = Course::FromFirst;
+        match (&aim, self.skipped, &self.cursor) {
+            (Aim::Skipped, Some(last), _) => (scan, is_to_end) = (up_to(last.index()), false),
             (Aim::Refill, _, Some(cursor)) => {
-                pass.scan.return_to(cursor.clone());
-                pass.rest = Some(up_to(cell_of(cursor)));
+                scan.return_to(cursor.clone());
+                (rest, course) = (Some(up_to(cell_of(cursor))), Course::Onward);
             }
+            (Aim::Fetch(cells), ..) => (scan, course) = (CellScan::among(self.cells, cells.clone()), Course::Aside),
             _ => {}
         }
-        if aim != Aim::Refill {
+        if matches!(aim, Aim::Skipped | Aim::All) {
             self.skipped = None;
         }
-        let is_at_first = pass.rest.is_none();
-        self.is_unbroken |= is_at_first;
-        self.pass = Some(pass);
-        is_at_first
+        self.is_unbroken |= course == Course::FromFirst;
+        self.pass = Some(Pass { aim, scan, is_to_end, rest });
+        Some(course)
     }
 
     /// The next rows; `None` without a pass.
@@ -133,9 +148,37 @@ impl Search {
     /// All of a slice was used. Returns the round that has ended with it.
     pub(super) fn advance(&mut self) -> Option<Round> {
         let Pass { aim, is_to_end, rest, .. } = self.pass.take_if(|pass| pass.scan.is_done())?;
+        if matches!(aim, Aim::Fetch(_)) {
+            return None;
+        }
         let round = if self.is_unbroken && is_to_end { Round::Whole } else { Round::Partial };
         self.is_unbroken = rest.is_some();
         self.pass = rest.map(|scan| Pass { aim, scan, is_to_end: false, rest: None });
         Some(round)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use storage::MemoryKv;
+
+    use super::*;
+
+    #[test]
+    fn a_fetch_ends_no_round_and_forgets_nothing_that_was_skipped() {
+        let (mut search, kv) = (Search::new(CellRange { start: 0, end: 4 }), MemoryKv::new());
+        let begin = |search: &mut Search, aim| {
+            search.want(aim, 0);
+            search.begin()
+        };
+        assert_eq!(begin(&mut search, Aim::Refill), Some(Course::FromFirst));
+        search.skip(Cell::new(1).unwrap());
+        assert!(search.end_refill_at(&pending::range(Cell::new(2).unwrap()).0.into()));
+        assert_eq!(begin(&mut search, Aim::Fetch([3].into_iter().collect())), Some(Course::Aside));
+        search.slice(&kv).unwrap();
+        assert_eq!((search.advance(), search.is_idle(), search.has_skipped_some()), (None, true, true));
+        assert_eq!(begin(&mut search, Aim::Refill), Some(Course::Onward));
+        search.slice(&kv).unwrap();
+        assert_eq!(search.advance(), Some(Round::Whole));
     }
 }
