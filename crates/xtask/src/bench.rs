@@ -54,6 +54,8 @@ pub(crate) enum Part {
     Backlog,
     /// Tasks that wait in very many queues.
     Queues,
+    /// Workers that come back for a few tasks, among a million of other queues.
+    Demands,
     /// Thousands of namespaces, each with settings and queues of its own.
     Tenants,
     /// Finding a few executions among millions.
@@ -170,6 +172,7 @@ fn prepare(part: Part) -> Result<(&'static str, Option<OsString>)> {
         Part::Outage => ("outage.py", None),
         Part::Backlog => ("aging.py", Some("backlog".into())),
         Part::Queues => ("queues.py", None),
+        Part::Demands => ("demands.py", None),
         Part::Tenants => ("tenants.py", None),
         Part::Lookups => ("lookups.py", None),
         Part::Crowds => ("crowds.py", None),
