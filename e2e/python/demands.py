@@ -22,7 +22,7 @@ from turns import command_line, take_turns, tell
 
 TASKS = 1_000_000
 QUEUES = 1_000
-# The further queues: how many tasks each has, and how many there are of that length. Matching has 32 of each at hand.
+# The further queues: how many tasks each has, and how many there are of that length.
 SHORT = {100: 4, 1_000: 4}
 TAKEN_IN_TURNS = 60_000
 
