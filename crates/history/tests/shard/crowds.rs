@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use api::internal::history_request::Request;
 use temporalio_protos::temporal::api::enums::v1::{EventType as E, ParentClosePolicy};
+use temporalio_protos::temporal::api::workflowservice::v1::PollWorkflowTaskQueueResponse;
 use tokio::time::sleep;
 
 use crate::children::{signal_external, start_child};
@@ -76,6 +77,14 @@ fn errands_without_room_are_not_read_again_and_again() {
     });
 }
 
+/// The task sends 40, and the receiver has each once after that time.
+async fn signals_arrive(client: &Client, task: &PollWorkflowTaskQueueResponse, receiver: &str, within: Duration) {
+    client.complete(task, (0..40).map(|_| signal_external(receiver, "s")).collect()).await.unwrap();
+    sleep(within).await;
+    let events = client.history(receiver).await;
+    assert_eq!(events.iter().filter(|kind| **kind == E::WorkflowExecutionSignaled).count(), 40);
+}
+
 #[test]
 fn errands_that_fail_do_not_shut_out_the_others() {
     let mut world = world();
@@ -85,11 +94,7 @@ fn errands_that_fail_do_not_shut_out_the_others() {
         life.hinder(|request| matches!(request, Request::StartChild(_)));
         parents(client, 60).await;
         client.start("sender").await;
-        let signals = (0..40).map(|_| signal_external("parent-0", "s"));
-        client.complete(&client.poll_workflow(QUEUE).await, signals.collect()).await.unwrap();
-        sleep(10 * MINUTE).await;
-        let events = life.client.history("parent-0").await;
-        assert_eq!(events.iter().filter(|kind| **kind == E::WorkflowExecutionSignaled).count(), 40);
+        signals_arrive(client, &client.poll_workflow(QUEUE).await, "parent-0", 10 * MINUTE).await;
     });
 }
 
@@ -108,10 +113,7 @@ fn errands_without_room_are_looked_for_in_their_own_cell() {
         sleep(2 * world.config.adoption_window).await;
         let reads = || world.counts.pending_reads.load(Ordering::Relaxed);
         let before = reads();
-        client.complete(&task, (0..40).map(|_| signal_external("waits-0", "s")).collect()).await.unwrap();
-        sleep(MINUTE).await;
-        let events = client.history("waits-0").await;
-        assert_eq!(events.iter().filter(|kind| **kind == E::WorkflowExecutionSignaled).count(), 40);
+        signals_arrive(client, &task, "waits-0", MINUTE).await;
         assert!((1..=4).contains(&(reads() - before)), "{}", reads() - before);
     });
 }
@@ -125,9 +127,6 @@ fn errands_without_room_wait_for_no_nap() {
         client.start("sender").await;
         let task = client.poll_workflow(QUEUE).await;
         client.start("receiver").await;
-        client.complete(&task, (0..40).map(|_| signal_external("receiver", "s")).collect()).await.unwrap();
-        sleep(PART_OF_A_NAP).await;
-        let events = client.history("receiver").await;
-        assert_eq!(events.iter().filter(|kind| **kind == E::WorkflowExecutionSignaled).count(), 40);
+        signals_arrive(client, &task, "receiver", PART_OF_A_NAP).await;
     });
 }
