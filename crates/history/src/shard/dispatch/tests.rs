@@ -226,6 +226,19 @@ fn a_round_goes_on_behind_a_fetch_and_counts_each_task_once() {
     assert_eq!(counted(&dispatch), 21);
 }
 
+#[test]
+fn a_task_that_is_fetched_behind_the_round_is_not_counted_twice_meanwhile() {
+    let mut dispatch = Dispatch::new(1);
+    make_dormant(&mut dispatch, "q", 0..3);
+    dispatch.begin(Course::FromFirst);
+    find(&mut dispatch, "q", 0..3);
+    demand(&mut dispatch, "q");
+    assert_eq!(dispatch.take_overflow(16), Some(Aim::Fetch(cells(0..3))));
+    dispatch.begin(Course::Aside);
+    find(&mut dispatch, "q", 0..1);
+    assert_eq!((waiting(&dispatch, "q").len(), dispatch.census.tasks(&key(&dispatch, "q"))), (1, 2));
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_task_that_has_come_back_is_fetched_though_its_row_names_the_sticky_queue() {
     let (mut dispatch, run) = (Dispatch::new(1), scattered("", 0).0);
