@@ -82,6 +82,8 @@ pub struct Scan {
     pub bytes_max: usize,
     /// Values come back empty, and large ones are not read.
     pub keys_only: bool,
+    /// Rows may be left out that were written before a row or a deletion in the range. Older files are not read then.
+    pub newest_only: bool,
 }
 
 impl Scan {
@@ -89,7 +91,7 @@ impl Scan {
     #[must_use]
     pub fn range(start: impl Into<Bytes>, end: impl Into<Bytes>, limit: usize) -> Self {
         let (start, end) = (Bound::Included(start.into()), Bound::Excluded(end.into()));
-        Self { start, end, reverse: false, limit, bytes_max: usize::MAX, keys_only: false }
+        Self::between(start, end, limit)
     }
 
     /// All keys that begin with `prefix`, ascending.
@@ -97,7 +99,13 @@ impl Scan {
     pub fn prefix(prefix: impl Into<Bytes>, limit: usize) -> Self {
         let prefix = prefix.into();
         let end = behind_prefix(&prefix).map_or(Bound::Unbounded, |end| Bound::Excluded(end.into()));
-        Self { start: Bound::Included(prefix), end, reverse: false, limit, bytes_max: usize::MAX, keys_only: false }
+        Self::between(Bound::Included(prefix), end, limit)
+    }
+
+    /// The keys within any bounds, ascending.
+    #[must_use]
+    pub fn between(start: Bound<Bytes>, end: Bound<Bytes>, limit: usize) -> Self {
+        Self { start, end, reverse: false, limit, bytes_max: usize::MAX, keys_only: false, newest_only: false }
     }
 
     /// Pages that hold few pairs when these are large.
@@ -111,6 +119,13 @@ impl Scan {
     #[must_use]
     pub fn without_values(mut self) -> Self {
         self.keys_only = true;
+        self
+    }
+
+    /// For who wants what was written last, and can tell whether that is all.
+    #[must_use]
+    pub fn newest_only(mut self) -> Self {
+        self.newest_only = true;
         self
     }
 

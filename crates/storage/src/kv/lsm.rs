@@ -390,8 +390,14 @@ impl Version {
         let Some(bounds) = scan.bounds() else { return Ok(Some(Vec::new())) };
         let way = if scan.reverse { Way::Descending } else { Way::Ascending };
         let page = || {
-            let layers = newest.map(Layer::Memory).into_iter().chain(self.layers(self.prefixes.of_range(bounds))?);
-            let mut merge = Merge::new(layers, bounds, way)?;
+            let mut merge = Merge::empty(way);
+            for layer in
+                newest.map(Layer::Memory).map(Ok).into_iter().chain(self.layers(self.prefixes.of_range(bounds)))
+            {
+                if merge.add(layer?, bounds)? && scan.newest_only {
+                    break;
+                }
+            }
             let (mut pairs, mut bytes) = (Vec::new(), 0);
             while !scan.is_full(pairs.len(), bytes) && merge.advance()? {
                 let Some((key, value)) = merge.row() else { break };
@@ -414,13 +420,12 @@ impl Version {
     }
 
     /// Those that may say anything of keys with the prefix; all without one.
-    fn layers(&self, prefix: Option<Digest>) -> io::Result<impl Iterator<Item = Layer<'_>>> {
+    fn layers(&self, prefix: Option<Digest>) -> impl Iterator<Item = io::Result<Layer<'_>>> {
         self.prefetch(prefix.as_slice());
-        let mut files = Vec::new();
-        for file in &self.files {
-            files.extend(file.matters_to(prefix)?.then_some(Layer::File(file)));
-        }
-        Ok(self.sealed.iter().map(|table| Layer::Memory(table)).chain(files))
+        let files = self.files.iter().filter_map(move |file| {
+            file.matters_to(prefix).map(|matters| matters.then_some(Layer::File(file))).transpose()
+        });
+        self.sealed.iter().map(|table| Ok(Layer::Memory(table))).chain(files)
     }
 }
 

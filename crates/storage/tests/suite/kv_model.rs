@@ -44,7 +44,12 @@ fn bound() -> impl Strategy<Value = Bound<Bytes>> {
 fn any_scan() -> impl Strategy<Value = Scan> {
     let bytes_max = prop_oneof![Just(usize::MAX), 0..12usize];
     (bound(), bound(), any::<bool>(), 0..8usize, bytes_max, prop::bool::weighted(0.2)).prop_map(
-        |(start, end, reverse, limit, bytes_max, keys_only)| Scan { start, end, reverse, limit, bytes_max, keys_only },
+        |(start, end, reverse, limit, bytes_max, keys_only)| Scan {
+            reverse,
+            bytes_max,
+            keys_only,
+            ..Scan::between(start, end, limit)
+        },
     )
 }
 

@@ -217,3 +217,25 @@ fn a_file_with_more_hashes_than_a_writer_holds_has_all_its_keys() {
     }
     assert_eq!(disk.list().unwrap().len(), 2, "the file and its manifest");
 }
+
+#[test]
+fn who_wants_only_the_newest_rows_reads_no_older_file() {
+    let disk = MemoryDisk::new();
+    let kv = open(&disk, PREFIXES);
+    for row in 0..5 {
+        write(&kv, |batch| batch.put(vec![DATED, 1, row], "value"));
+        kv.checkpoint().unwrap();
+    }
+    let last_before = |end: u8, newest_only: bool| {
+        let (scan, before) = (Scan::range(vec![DATED, 1], vec![DATED, 1, end], 1).reversed(), disk.reads());
+        let page = kv.scan(&Scan { newest_only, ..scan }).unwrap();
+        (page.first().map(|(key, _)| key[2]), disk.reads() - before)
+    };
+    // Of each file its filter, and a block unless that begins behind the range.
+    assert_eq!([last_before(9, false), last_before(9, true)], [(Some(4), 10), (Some(4), 2)]);
+    assert_eq!(last_before(3, true).0, Some(2));
+    write(&kv, |batch| batch.put(vec![DATED, 1, 5], "value"));
+    assert_eq!(last_before(9, true), (Some(5), 0));
+    write(&kv, |batch| batch.delete_range(vec![DATED, 1], vec![DATED, 2]));
+    assert_eq!(last_before(9, true).0, None);
+}

@@ -168,11 +168,21 @@ impl Head<'_> {
 impl<'a> Merge<'a> {
     /// `layers` are the newest first.
     pub(super) fn new(layers: impl IntoIterator<Item = Layer<'a>>, bounds: KeyRange<'a>, way: Way) -> io::Result<Self> {
-        let heads = layers.into_iter().map(|layer| Ok(Head { layer, cursor: layer.rows(bounds, way)?, span: None }));
-        let heads: Vec<_> = heads.collect::<io::Result<_>>()?;
-        let mut merge = Self { order: Vec::with_capacity(heads.len()), heads, way, key: Vec::new(), at: None };
-        (0..merge.heads.len()).for_each(|at| merge.line_up(at));
+        let mut merge = Self::empty(way);
+        layers.into_iter().try_for_each(|layer| merge.add(layer, bounds).map(drop))?;
         Ok(merge)
+    }
+
+    pub(super) fn empty(way: Way) -> Self {
+        Self { heads: Vec::new(), order: Vec::new(), way, key: Vec::new(), at: None }
+    }
+
+    /// Before the first [`Merge::advance`]: a layer that is older than the others. Says whether it has a row within the bounds.
+    pub(super) fn add(&mut self, layer: Layer<'a>, bounds: KeyRange<'a>) -> io::Result<bool> {
+        let at = self.heads.len();
+        self.heads.push(Head { layer, cursor: layer.rows(bounds, self.way)?, span: None });
+        self.line_up(at);
+        Ok(self.heads[at].key().is_some())
     }
 
     /// Goes to the next row; false when there is none.
