@@ -59,6 +59,10 @@ moments! {
     FollowerWithoutRoom,
     /// A request came again that had been carried out.
     RequestRepeated,
+    /// A run that was read without its receipts was asked for one.
+    ReceiptLookedUp,
+    /// A wake-up that had come too early waited for a proposal to go with.
+    WakeUpPutOff,
     /// What one run wanted of another one was asked for again, though it was done.
     ErrandRepeated,
     /// A worker completed a task that an earlier leader had handed out.

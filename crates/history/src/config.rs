@@ -36,6 +36,8 @@ pub struct Config {
     pub cache_bytes_max: usize,
     /// Bytes of recent history kept with a run, for workers that follow it.
     pub cache_history_bytes_max: usize,
+    /// Rows of a run's state that are read before it is asked whether its receipts can stay unread.
+    pub load_first_rows: usize,
     /// How far ahead wake-ups are read into memory.
     pub timer_window: Duration,
     /// Of the node: timers in memory, and as many ends of retention times; the window shrinks when there are more.
@@ -111,6 +113,8 @@ impl Default for Config {
             cache_cold_runs_max: 1024,
             cache_bytes_max: 96 << 20,
             cache_history_bytes_max: 64 << 10,
+            // All of nearly any run that lives for a short time.
+            load_first_rows: 16,
             timer_window: Duration::from_secs(60),
             timers_max: 400_000,
             timers_per_turn_max: 128,
@@ -187,6 +191,7 @@ impl Config {
             ("pipeline_depth", self.pipeline_depth),
             ("unapplied_bytes_max", self.unapplied_bytes_max),
             ("cache_runs_max", self.cache_runs_max),
+            ("load_first_rows", self.load_first_rows),
             ("timers_max", self.timers_max),
             ("timers_per_turn_max", self.timers_per_turn_max),
             ("dispatch_tasks_max", self.dispatch_tasks_max),

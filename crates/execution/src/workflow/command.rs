@@ -12,7 +12,7 @@ use crate::policy::start_policy::Attach;
 use crate::workflow::operator::options::UpdateOptions;
 use crate::workflow::operator::reset::{Displace, Reset};
 use crate::workflow::runs::errand_request::ErrandOutcome;
-use crate::workflow::state::Errand;
+use crate::workflow::state::{Errand, RowKey, updates};
 
 /// Randomness the decision may need; the leader draws it before it calls `decide`.
 #[derive(Clone, Debug)]
@@ -241,4 +241,30 @@ pub enum Command {
     ChildClosed(Box<ChildClosed>),
     /// What came of an errand of this run.
     FinishErrand(Box<FinishErrand>),
+}
+
+impl Command {
+    /// The receipts on which its decision depends. Those that the state [may lack](crate::workflow::State::may_lack) have to be
+    /// looked for first.
+    #[must_use]
+    pub fn receipts(&self) -> Vec<RowKey> {
+        let signal = |id: &str| vec![RowKey::SignalRequest(id.to_owned())];
+        let update = |id: &str| RowKey::Update(id.to_owned());
+        match self {
+            Self::Signal(request) | Self::SignalSkippingDelay(request) => signal(&request.request_id),
+            Self::SignalByWorkflow(command) => signal(&command.request.request_id),
+            Self::CancelByWorkflow(command) => signal(&command.request.request_id),
+            Self::AdmitUpdate(asked) => {
+                let meta = asked.request.as_ref().and_then(|request| request.meta.as_ref());
+                vec![update(meta.map_or("", |meta| &meta.update_id))]
+            }
+            Self::CompleteWorkflowTask(command) => {
+                command.request.messages.iter().map(|message| update(&message.protocol_instance_id)).collect()
+            }
+            Self::Reapply(events) => {
+                events.iter().filter_map(|event| updates::id_of(event.attributes.as_ref()?)).map(update).collect()
+            }
+            _ => Vec::new(),
+        }
+    }
 }

@@ -14,6 +14,7 @@ pub(crate) mod activities;
 pub(crate) mod attached;
 pub(crate) mod callback;
 pub(crate) mod outgoing;
+pub(crate) mod receipts;
 pub(crate) mod timers;
 pub(crate) mod updates;
 
@@ -53,6 +54,7 @@ use crate::activity::Activity;
 use crate::policy::duration;
 use crate::workflow::state::deadlines::Due;
 use crate::workflow::state::outgoing::Outgoing;
+use crate::workflow::state::receipts::Unread;
 use crate::{activity, stored};
 
 /// See the module.
@@ -79,6 +81,8 @@ pub struct State {
     pub(crate) search_attributes_bytes: usize,
     pub(crate) buffered: RedBlackTreeMapSync<u64, Arc<HistoryEvent>>,
     pub(crate) signal_requests: RedBlackTreeSetSync<Arc<str>>,
+    /// What those and `updates` lack.
+    pub(crate) unread: Unread,
     /// The start requests that joined, and the event that tells of each; 0 while it is buffered.
     pub(crate) request_ids: RedBlackTreeMapSync<Arc<str>, i64>,
     /// What start requests that joined want to be told, by their request id.
@@ -175,6 +179,7 @@ impl State {
             search_attributes_bytes: 0,
             buffered: RedBlackTreeMapSync::new_sync(),
             signal_requests: RedBlackTreeSetSync::new_sync(),
+            unread: Unread::default(),
             request_ids: RedBlackTreeMapSync::new_sync(),
             callbacks: RedBlackTreeMapSync::new_sync(),
             outgoing: Outgoing::default(),

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! > update u name=n first-run=r input=1     a client asks
+//!   request=id                             with a request id
 //! + accept u                               a message and the command that gives its place
 //! + respond u result=x | failure=E         the same
 //! + reject u failure=E                     a message only
@@ -94,6 +95,7 @@ fn request(call: &Call) -> Request {
     let update_id = call.words.first().cloned().unwrap_or_default();
     Request {
         meta: Some(Meta { update_id, identity: "client".into() }),
+        request_id: call.text("request"),
         input: Some(Input {
             name: call.text_or("name", "set"),
             args: call.get("input").map(payloads),

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base::Timestamp;
 use bytes::Bytes;
-use execution::workflow::{Change, Command, Decision, NewRun, RowKey, State, Task, apply, decide, replay};
+use execution::workflow::{Change, Command, Decision, NewRun, Reply, RowKey, State, Task, apply, decide, replay};
 use execution::{Limits, Rejection};
 use prost::Message;
 use temporalio_protos::temporal::api::enums::v1::WorkflowExecutionStatus;
@@ -16,6 +16,8 @@ pub(crate) const EPOCH: Timestamp = Timestamp::from_millis(1_767_225_600_000);
 
 pub(crate) struct World {
     pub(crate) state: State,
+    /// The same on a shard that reads the run anew whenever it can, and without its receipts.
+    lean: State,
     pub(crate) now: Timestamp,
     pub(crate) limits: Limits,
     pub(crate) history: Vec<HistoryEvent>,
@@ -30,6 +32,7 @@ impl World {
     pub(crate) fn new() -> Self {
         Self {
             state: State::new(),
+            lean: State::new(),
             now: EPOCH,
             limits: Limits::default(),
             history: Vec::new(),
@@ -42,7 +45,13 @@ impl World {
     /// Decides, checks, applies and checks again.
     pub(crate) fn step(&mut self, command: &Command) -> Result<Decision, Rejection> {
         let decided = decide(&self.state, command.clone(), self.now, &self.limits);
-        let again = decide(&self.state, command.clone(), self.now, &self.limits);
+        for receipt in command.receipts() {
+            self.rows
+                .get(&receipt)
+                .into_iter()
+                .for_each(|value| self.lean.recall(&receipt, value).expect("it decodes"));
+        }
+        let again = decide(&self.lean, command.clone(), self.now, &self.limits);
         assert_same(&decided, &again);
         let decision = decided?;
         let before = self.state.clone();
@@ -56,7 +65,7 @@ impl World {
 
     /// The leader is lost, the next one reads the rows.
     pub(crate) fn crash(&mut self) {
-        self.state = self.decoded();
+        (self.state, self.lean) = (self.decoded(), self.decoded_lean());
         self.changes.retain(|change| !matches!(change, Change::Soft(_)));
     }
 
@@ -76,6 +85,7 @@ impl World {
         let history = base.history[..count].to_vec();
         let new = Self {
             origin: state.clone(),
+            lean: state.clone(),
             state,
             now: base.now,
             limits: base.limits.clone(),
@@ -92,6 +102,7 @@ impl World {
         let Decision { changes, state, rows, .. } = decision;
         for change in changes {
             apply(&mut self.state, change);
+            apply(&mut self.lean, change);
             if let Change::Event(event) = change {
                 self.history.push((**event).clone());
             }
@@ -104,6 +115,13 @@ impl World {
             };
         }
         self.changes.extend_from_slice(changes);
+        let mut whole = self.lean.clone();
+        self.rows.iter().for_each(|(key, value)| whole.recall(key, value).expect("it decodes"));
+        assert!(whole == self.state, "only receipts are lacking: {whole:#?} {:#?}", self.state);
+        assert!(self.lean.describe(None) == self.state.describe(None), "they do not show");
+        if self.state == self.state.durable() {
+            self.lean = self.decoded_lean();
+        }
     }
 
     fn check(&self, before: &State, changes: &[Change], tasks: &[Task]) {
@@ -150,6 +168,19 @@ impl World {
         }
         State::decode(&rows).expect("what was encoded can be decoded")
     }
+
+    fn decoded_lean(&self) -> State {
+        let mut stored: Vec<_> = self.rows.iter().map(|(key, bytes)| (key.clone(), bytes.clone())).collect();
+        stored.sort_by_key(|(key, _)| key.to_bytes());
+        let mut rows = Vec::new();
+        for row in stored {
+            rows.push(row);
+            if State::behind_receipts(&rows).is_some() {
+                rows.pop();
+            }
+        }
+        State::decode(&rows).expect("what was encoded can be decoded")
+    }
 }
 
 fn fold(origin: &State, changes: &[Change], kept: impl Fn(&Change) -> bool) -> State {
@@ -166,6 +197,9 @@ fn assert_same(first: &Result<Decision, Rejection>, second: &Result<Decision, Re
         (Ok(first), Ok(second)) => {
             assert_eq!(first.changes, second.changes, "the same input gives the same decision");
             assert_eq!(first.tasks, second.tasks);
+            if let (Reply::Update(first), Reply::Update(second)) = (&first.reply, &second.reply) {
+                assert_eq!(first, second);
+            }
             let new_run = |decision: &Decision| decision.new_run.as_ref().map(|run| run.decision.changes.clone());
             assert_eq!(new_run(first), new_run(second));
             let bytes = |decision: &Decision| events_of(decision);

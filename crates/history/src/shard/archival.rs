@@ -120,7 +120,7 @@ impl Leader {
         // The row is its wake-up from now on.
         let state = self.state(run);
         let wake_up = state.deadline().map(|at| self.lane_of(state).at(at));
-        self.cache.update(run, |entry| entry.armed = wake_up);
+        self.cache.update(run, |entry| entry.wake_ups.armed = wake_up);
         let seq = self.next_seq;
         self.archival.push(seq, run.clone());
         Ok(())

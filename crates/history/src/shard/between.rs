@@ -255,7 +255,7 @@ impl Leader {
     fn was_carried_out(&mut self, run: &RunKey, request_id: &str) -> Result<bool, Fault> {
         let mut run = run.clone();
         for _ in 0..EARLIER_RUNS_MAX {
-            if self.state(&run).has_seen(request_id) {
+            if self.has_seen(&run, request_id)? {
                 Reached::ErrandRepeated.note();
                 return Ok(true);
             }

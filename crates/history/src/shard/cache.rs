@@ -12,16 +12,15 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::mem;
 use std::sync::Arc;
 
-use base::Timestamp;
 use bytes::Bytes;
 use execution::workflow::{RowKey, State};
 
 pub(crate) use self::budget::Budget;
 use self::budget::Share;
 use self::loans::Loans;
+use super::wake::WakeUps;
 use crate::Config;
 use crate::run::{RunKey, WorkflowKey};
-use crate::table::timer::WakeUp;
 
 /// Entries looked at in one eviction, unless more have come since the last: a cache full of pinned runs costs little,
 /// and none is filled faster than it is emptied.
@@ -36,6 +35,8 @@ const LARGE_PARTS: usize = 8;
 const ENTRY_BYTES: usize = 2048;
 /// A row in memory is larger than its encoding.
 const ROW_FACTOR: usize = 4;
+/// A row with an id counts with that and so much more. Its value is next to nothing, and it has places in two trees.
+const ID_ROW_BYTES: usize = 32;
 
 /// About what an execution takes whose rows have so many bytes.
 pub(super) fn in_memory(rows_bytes: usize) -> usize {
@@ -76,11 +77,7 @@ pub(super) struct Entry {
     recent_bytes: usize,
     row_bytes: BTreeMap<RowKey, usize>,
     rows_bytes: usize,
-    /// The durable wake-up written by this term.
-    pub(super) armed: Option<WakeUp>,
-    /// Until there is one: where that from before the run was read is, unless its deadline was put off since.
-    pub(super) presumed: Option<WakeUp>,
-    pub(super) soft_armed: Option<Timestamp>,
+    pub(super) wake_ups: WakeUps,
     pub(super) pending: PendingRow,
     pub(super) is_quarantined: bool,
     /// Its key in the order of the cache.
@@ -98,9 +95,7 @@ impl Entry {
             recent_bytes: 0,
             row_bytes: BTreeMap::new(),
             rows_bytes: 0,
-            armed: None,
-            presumed: None,
-            soft_armed: None,
+            wake_ups: WakeUps::default(),
             pending: PendingRow::default(),
             is_quarantined: false,
             place: 0,
@@ -115,6 +110,7 @@ impl Entry {
 
     /// The size of a stored row; none: it is deleted.
     pub(super) fn size(&mut self, row: RowKey, bytes: Option<usize>) {
+        let bytes = bytes.map(|bytes| bytes + row.id().map_or(0, |id| ID_ROW_BYTES + id.len()));
         let before = match bytes {
             Some(bytes) => self.row_bytes.insert(row, bytes),
             None => self.row_bytes.remove(&row),
@@ -211,7 +207,7 @@ impl Cache {
     /// For [`base::Planted::KeepOldCache`]: as if all of it were committed and applied.
     pub(super) fn forget_term(&mut self) {
         for entry in self.runs.values_mut() {
-            (entry.last_seq, entry.armed, entry.soft_armed) = (0, None, None);
+            (entry.last_seq, entry.wake_ups.armed, entry.wake_ups.soft) = (0, None, None);
             for batch in &mut entry.recent {
                 batch.seq = 0;
             }
@@ -419,6 +415,16 @@ mod tests {
             kept(&cache, 1000).len()
         };
         assert_eq!([63, 2, 0].map(&mut kept_beside), [64, 200, 600]);
+    }
+
+    #[test]
+    fn a_receipt_counts_with_its_id() {
+        let mut entry = Entry::new(None);
+        let (row, empty) = (RowKey::SignalRequest("0".repeat(36)), entry.bytes());
+        entry.size(row.clone(), Some(2));
+        assert_eq!(entry.bytes() - empty, 280);
+        entry.size(row, None);
+        assert_eq!(entry.bytes(), empty);
     }
 
     #[test]

@@ -18,6 +18,18 @@ use crate::run::RunKey;
 use crate::table::event;
 use crate::wire;
 
+/// Of a task for a sticky queue: so many are read [`Reading::ByBatch`].
+const EVENTS_FEW: i64 = 12;
+
+/// How stored batches are read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Reading {
+    /// That costs a block of each file that has any history of the run.
+    AtOnce,
+    /// Each from the newest file that has it.
+    ByBatch,
+}
+
 /// Events as encoded histories that can be joined.
 #[derive(Default)]
 pub(super) struct Page {
@@ -29,11 +41,22 @@ pub(super) struct Page {
 impl Leader {
     /// The events `first <= id < end`, as far as a page goes. Ends between two batches, unless `end` lies within one.
     pub(super) fn page(&self, run: &RunKey, first: i64, end: i64, events_max: usize) -> Result<Page, Fault> {
+        self.page_by(if end - first == 1 { Reading::ByBatch } else { Reading::AtOnce }, run, first..end, events_max)
+    }
+
+    /// The same for a workflow task.
+    pub(super) fn page_of_task(&self, run: &RunKey, first: i64, end: i64) -> Result<Page, Fault> {
+        let reading = if first > 1 && end - first <= EVENTS_FEW { Reading::ByBatch } else { Reading::AtOnce };
+        self.page_by(reading, run, first..end, self.context.config.history_page_events_max)
+    }
+
+    fn page_by(&self, reading: Reading, run: &RunKey, events: Range<i64>, events_max: usize) -> Result<Page, Fault> {
+        let Range { start: first, end } = events;
         let bytes_max = self.context.config.history_page_bytes_max;
         let enough = end.min(first.saturating_add_unsigned(events_max as u64));
         let (mut page, mut bytes) = (Page { pieces: Vec::new(), next: first }, 0);
         while page.next < enough && bytes < bytes_max {
-            for batch in self.batches_within(run, page.next..enough, bytes_max - bytes)? {
+            for batch in self.batches_within(reading, run, page.next..enough, bytes_max - bytes)? {
                 if bytes >= bytes_max {
                     break;
                 }
@@ -75,18 +98,26 @@ impl Leader {
 
     /// The first of the batches that have these events, in order: one at least, and no more than a page's bytes need.
     pub(super) fn batches(&self, run: &RunKey, events: Range<i64>) -> Result<Vec<EventBatch>, Fault> {
-        self.batches_within(run, events, self.context.config.history_page_bytes_max)
+        self.batches_within(Reading::AtOnce, run, events, self.context.config.history_page_bytes_max)
     }
 
-    fn batches_within(&self, run: &RunKey, events: Range<i64>, bytes_max: usize) -> Result<Vec<EventBatch>, Fault> {
+    fn batches_within(
+        &self,
+        reading: Reading,
+        run: &RunKey,
+        events: Range<i64>,
+        bytes_max: usize,
+    ) -> Result<Vec<EventBatch>, Fault> {
         let (entry, cached_from) = self.recent(run);
         let mut batches = if events.start >= cached_from {
             let from = entry.recent.partition_point(|batch| batch.next <= events.start);
             entry.recent.range(from..).take_while(|batch| batch.first < events.end).cloned().collect()
+        } else if reading == Reading::ByBatch {
+            Vec::new()
         } else {
             self.stored(run, rows(run, events.start..events.end.min(cached_from)).up_to_bytes(bytes_max))?
         };
-        // Most readers begin where a batch does.
+        // Most readers of many begin where a batch does.
         if batches.first().is_none_or(|batch| batch.first > events.start) {
             batches.insert(0, self.stored_with(run, events.start)?);
         }
@@ -122,8 +153,14 @@ impl Leader {
     }
 
     fn stored_with(&self, run: &RunKey, event_id: i64) -> Result<EventBatch, Fault> {
-        let mut last = self.stored(run, Scan { limit: 1, ..rows(run, 1..event_id + 1).reversed() })?;
-        last.pop().filter(|batch| batch.next > event_id).ok_or_else(|| unreadable(run, "history has a gap"))
+        let last = Scan { limit: 1, ..rows(run, 1..event_id + 1).reversed() };
+        // Batches are written in their order, so that the newest of them is the last.
+        for scan in [last.clone().newest_only(), last] {
+            if let Some(batch) = self.stored(run, scan)?.pop().filter(|batch| batch.next > event_id) {
+                return Ok(batch);
+            }
+        }
+        Err(unreadable(run, "history has a gap"))
     }
 
     fn stored(&self, run: &RunKey, scan: Scan) -> Result<Vec<EventBatch>, Fault> {

@@ -4,15 +4,16 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use api::Error;
-use base::Planted;
+use base::{Planted, Reached};
 use bytes::Bytes;
-use execution::workflow::{Command, Reply, RowKey, State};
+use execution::workflow::{Command, Reply, RowKey, State, UpdateStage};
 use storage::Scan;
 
 use super::cache::{Entry, PendingRow};
 use super::draft::{Draft, StepError};
 use super::leader::{Fault, Leader};
 use super::record::is_pending;
+use super::wake::WakeUps;
 use crate::error;
 use crate::run::{RunKey, WorkflowKey};
 use crate::table::{current, state};
@@ -58,17 +59,11 @@ impl Leader {
     }
 
     fn read_entry(&mut self, run: &RunKey) -> Result<Option<Entry>, Fault> {
-        let rows = self.state_rows(run)?;
-        if rows.is_empty() {
+        let mut decoded = self.state_rows(run)?;
+        if decoded.is_empty() {
             return Ok(None);
         }
-        self.toll.add(rows.iter().map(|(_, value)| value.len()).sum());
-        let mut decoded = Vec::with_capacity(rows.len());
-        let prefix = state::prefix(run).len();
-        for (key, value) in rows {
-            let row = state::row(&key[prefix..]).ok_or_else(|| unreadable(run, "row key"))?;
-            decoded.push((row, value));
-        }
+        self.toll.add(decoded.iter().map(|(_, value)| value.len()).sum());
         if Planted::ForgetRequests.is_on() {
             decoded.retain(|(row, _)| !matches!(row, RowKey::SignalRequest(_)));
         }
@@ -78,7 +73,7 @@ impl Leader {
         }
         let mut entry = Entry::new(None);
         entry.pending = PendingRow { exists: is_pending(&state), may_list: true, wants_list: false };
-        entry.presumed = self.wake_up_of(&state);
+        entry.wake_ups = WakeUps::of_read_run(self.wake_up_of(&state));
         entry.state = Some(Arc::new(state));
         for (row, value) in decoded {
             entry.size(row, Some(value.len()));
@@ -86,19 +81,52 @@ impl Leader {
         Ok(Some(entry))
     }
 
-    pub(super) fn state_rows(&self, run: &RunKey) -> Result<Vec<(Bytes, Bytes)>, Fault> {
-        let prefix = state::prefix(run);
-        let mut scan = Scan::prefix(prefix, ROWS_PER_SCAN);
+    /// All but most of its receipts.
+    fn state_rows(&self, run: &RunKey) -> Result<Vec<(RowKey, Bytes)>, Fault> {
+        let (prefix, first_rows) = (state::prefix(run), self.context.config.load_first_rows);
+        let prefix_bytes = prefix.len();
+        let mut scan = Scan::prefix(prefix, first_rows);
         let mut rows = Vec::new();
         loop {
             let page = self.context.kv.scan(&scan)?;
-            let is_last = page.len() < ROWS_PER_SCAN;
-            rows.extend(page);
-            match rows.last() {
-                Some((key, _)) if !is_last => scan.start = Bound::Excluded(key.clone()),
-                _ => return Ok(rows),
+            let last = page.get(scan.limit - 1).map(|(key, _)| key.clone());
+            rows.reserve(page.len());
+            for (key, value) in page {
+                rows.push((state::row(&key[prefix_bytes..]).ok_or_else(|| unreadable(run, "row key"))?, value));
             }
+            let Some(last) = last else { return Ok(rows) };
+            (scan.start, scan.limit) = match State::behind_receipts(&rows) {
+                Some(behind) => (Bound::Included([&last[..prefix_bytes], &behind].concat().into()), first_rows),
+                None => (Bound::Excluded(last), ROWS_PER_SCAN),
+            };
         }
+    }
+
+    /// Adds the receipt to a state of the run, if that lacks it. The store has all that were there when the run was read.
+    fn recall(&self, run: &RunKey, state: &mut Arc<State>, receipt: &RowKey) -> Result<(), Fault> {
+        if !state.may_lack(receipt) || Planted::ForgetRequests.is_on() {
+            return Ok(());
+        }
+        Reached::ReceiptLookedUp.note();
+        let Some(value) = self.context.kv.get(state::Keys::of(run).of_row(receipt))? else { return Ok(()) };
+        Arc::make_mut(state).recall(receipt, &value).map_err(|error| unreadable(run, &error.to_string()))
+    }
+
+    /// The state of a run that is loaded and exists, for a question about this receipt.
+    fn state_with(&self, run: &RunKey, receipt: &RowKey) -> Result<Arc<State>, Fault> {
+        let mut state = self.cache.get(run).and_then(|entry| entry.state.clone()).expect("callers load the run first");
+        self.recall(run, &mut state, receipt)?;
+        Ok(state)
+    }
+
+    /// See [`State::has_seen`].
+    pub(super) fn has_seen(&self, run: &RunKey, request_id: &str) -> Result<bool, Fault> {
+        Ok(self.state_with(run, &RowKey::SignalRequest(request_id.to_owned()))?.has_seen(request_id))
+    }
+
+    /// See [`State::update_stage`].
+    pub(super) fn update_stage(&self, run: &RunKey, id: &str) -> Result<UpdateStage, Fault> {
+        Ok(self.state_with(run, &RowKey::Update(id.to_owned()))?.update_stage(id))
     }
 
     /// The state of a run that is loaded and exists.
@@ -115,6 +143,9 @@ impl Leader {
 
     /// One command on top of the draft. A panic in the core quarantines the run.
     pub(super) fn step(&mut self, draft: &mut Draft, command: Command) -> Result<Reply, Fault> {
+        if draft.state.lacks_receipts() {
+            command.receipts().iter().try_for_each(|receipt| self.recall(&draft.run, &mut draft.state, receipt))?;
+        }
         let now = self.read_clock();
         let limits = self.context.limits.of(&self.context.namespaces, &draft.run, &command);
         match draft.step(command, now, &limits) {

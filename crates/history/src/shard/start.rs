@@ -83,7 +83,7 @@ impl Leader {
         let mut current = self.current_run(&workflow)?;
         let request_id = request.request_id.clone();
         if let Some(current) = &mut current
-            && self.state(&workflow.run(&current.run_id)).has_seen(&request_id)
+            && self.has_seen(&workflow.run(&current.run_id), &request_id)?
         {
             current.signal = Signal::Seen;
         }

@@ -6,7 +6,7 @@ mod window;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use base::{CellRange, Timestamp};
+use base::{CellRange, Reached, Timestamp};
 use storage::{Kv, KvError};
 
 use self::window::Window;
@@ -16,6 +16,9 @@ use crate::table::timer::{Lane, WakeUp};
 /// Removals get a commit of their own when so many are due, or when there was none for so long.
 const REMOVALS_WORTH_A_COMMIT: usize = 16;
 const REMOVAL_PATIENCE: Duration = Duration::from_millis(500);
+/// The same for wake-ups that have come too early.
+const EARLY_WORTH_A_COMMIT: usize = 64;
+const EARLY_PATIENCE: Duration = Duration::from_secs(10);
 /// The device is asked for the rows of a run so many wake-ups before its turn: a whole batch of removals.
 const WAKE_UPS_AHEAD: usize = 64;
 
@@ -26,6 +29,7 @@ pub(super) struct Due {
     pub(super) run: RunKey,
     /// None: it is of state that only the leader has.
     pub(super) row: Option<WakeUp>,
+    was_put_off: bool,
 }
 
 #[derive(Clone, Debug, thiserror::Error)]
@@ -41,6 +45,9 @@ pub(super) struct Timers {
     retention: Window,
     soft: BTreeSet<(Timestamp, RunKey)>,
     last_removal: Timestamp,
+    /// Early ones whose rows are still to be moved, and until when at most.
+    put_off: Vec<Due>,
+    put_off_until: Timestamp,
 }
 
 impl Timers {
@@ -52,6 +59,8 @@ impl Timers {
             retention: of(Lane::Retention),
             soft: BTreeSet::new(),
             last_removal: Timestamp::ZERO,
+            put_off: Vec::new(),
+            put_off_until: Timestamp::MAX,
         }
     }
 
@@ -97,13 +106,33 @@ impl Timers {
     /// The first wake-up of the lane that is due. Soft ones are timers.
     pub(super) fn pop_due(&mut self, lane: Lane, now: Timestamp) -> Option<Due> {
         if lane == Lane::Timer && self.soft.first().is_some_and(|(at, _)| *at <= now) {
-            return self.soft.pop_first().map(|(at, run)| Due { at, run, row: None });
+            return self.soft.pop_first().map(|(at, run)| Due { at, run, row: None, was_put_off: false });
         }
         let (at, run) = self.window(lane).pop_due(now)?;
         if lane == Lane::Retention {
             self.last_removal = now;
         }
-        Some(Due { at, run, row: Some(lane.at(at)) })
+        Some(Due { at, run, row: Some(lane.at(at)), was_put_off: false })
+    }
+
+    /// Keeps a wake-up that has come before the `deadline` of its run, and says so: only one with a row, and only once.
+    pub(super) fn put_off(&mut self, due: &Due, now: Timestamp, deadline: Timestamp) -> bool {
+        if due.row.is_none() || due.was_put_off || self.put_off.len() >= EARLY_WORTH_A_COMMIT {
+            return false;
+        }
+        Reached::WakeUpPutOff.note();
+        self.put_off.push(Due { was_put_off: true, ..due.clone() });
+        self.put_off_until = self.put_off_until.min(deadline).min(now + EARLY_PATIENCE);
+        true
+    }
+
+    /// One of those, if something `is_written` anyway or one cannot wait any longer.
+    pub(super) fn pop_put_off(&mut self, now: Timestamp, is_written: bool) -> Option<Due> {
+        let due = self.put_off.pop_if(|_| is_written || self.put_off_until <= now)?;
+        if self.put_off.is_empty() {
+            self.put_off_until = Timestamp::MAX;
+        }
+        Some(due)
     }
 
     /// Asked after each [`Timers::pop_due`], it names each run once, a while before its turn.
@@ -122,7 +151,7 @@ impl Timers {
     /// When a timer is due, or more of their rows are to be read.
     pub(super) fn next_timer(&self) -> Timestamp {
         let soft = self.soft.first().map_or(Timestamp::MAX, |(at, _)| *at);
-        soft.min(self.timer.due_at(0)).min(self.timer.next_slice())
+        soft.min(self.put_off_until).min(self.timer.due_at(0)).min(self.timer.next_slice())
     }
 
     /// When removals are worth a commit. The first after a pause is at its time: a client may have asked for it.

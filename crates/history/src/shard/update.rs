@@ -57,7 +57,7 @@ impl Leader {
         let reference = request.update_ref.clone().unwrap_or_default();
         let execution = named(reference.workflow_execution)?;
         let run = self.resolve(&caller.workflow(&execution.workflow_id), &execution.run_id)?;
-        let stage = self.state(&run).update_stage(&reference.update_id);
+        let stage = self.update_stage(&run, &reference.update_id)?;
         if stage == UpdateStage::Unknown {
             return Err(error::no_such_update(&reference.update_id).into());
         }

@@ -70,12 +70,11 @@ impl Leader {
     ) -> Result<Option<UpdateWait>, Fault> {
         let run = workflow.run(&current.run_id);
         let id = update_id(update);
-        let state = self.state(&run);
-        let (stage, status) = (state.update_stage(id), state.status());
+        let (stage, state) = (self.update_stage(&run, id)?, self.state(&run));
         let mut response = StartWorkflowExecutionResponse {
             run_id: current.run_id.clone(),
             started: false,
-            status: status.into(),
+            status: state.status().into(),
             ..StartWorkflowExecutionResponse::default()
         };
         if let UpdateStage::Completed { .. } = stage {

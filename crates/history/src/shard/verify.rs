@@ -11,7 +11,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use consensus::Writes;
 use execution::workflow::{RowKey, State};
-use storage::{Batch, Op};
+use storage::{Batch, Op, Scan};
 
 use super::leader::{Fault, Leader};
 use crate::run::RunKey;
@@ -92,19 +92,21 @@ impl Leader {
             assert_eq!(row, pending::encode(&state.durable_tasks()), "the PENDING row of {run:?}");
         }
         let prefix = state::prefix(run);
-        let rows = self.unchecked.complete(&prefix, self.state_rows(run)?).into_iter();
+        let stored = self.context.kv.scan(&Scan::prefix(prefix.clone(), usize::MAX))?;
+        let rows = self.unchecked.complete(&prefix, stored).into_iter();
         let rows: BTreeMap<_, _> =
             rows.map(|(key, value)| (state::row(&key[prefix.len()..]).expect("row keys decode"), value)).collect();
         match &entry.state {
             None => assert!(rows.is_empty(), "a deleted run has rows: {run:?}"),
-            Some(state) => check(run, state, rows),
+            Some(state) => check(run, State::clone(state), rows),
         }
         Ok(())
     }
 }
 
-fn check(run: &RunKey, state: &State, rows: BTreeMap<RowKey, Bytes>) {
+fn check(run: &RunKey, mut state: State, rows: BTreeMap<RowKey, Bytes>) {
     for (row, value) in &rows {
+        state.recall(row, value).expect("receipts decode");
         // Maps have no order in their encoding, so bytes may differ where values do not.
         let length = state.encode_row(row).map(|value| value.len());
         assert_eq!(length, Some(value.len()), "row {row:?} of {run:?}");

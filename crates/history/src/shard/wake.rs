@@ -16,38 +16,70 @@ use crate::run::{Kind, RunKey};
 use crate::table::timer::{self, Lane, WakeUp};
 use crate::table::{current, event, pending, state};
 
+/// What is known of the wake-ups of a cached run.
+#[derive(Clone, Copy, Default)]
+pub(super) struct WakeUps {
+    /// The row that was written by this term.
+    pub(super) armed: Option<WakeUp>,
+    /// Until there is one: where that from before the run was read is, unless its deadline was put off since.
+    presumed: Option<WakeUp>,
+    /// One has come since the run was read, and may have been the only one.
+    has_fired: bool,
+    pub(super) soft: Option<Timestamp>,
+}
+
+impl WakeUps {
+    /// The store has a row for that time, or an earlier one.
+    pub(super) fn of_read_run(wanted: Option<WakeUp>) -> Self {
+        Self { presumed: wanted, ..Self::default() }
+    }
+
+    /// An early wake-up may stay, it only costs a look; once the run is closed that look is spared.
+    fn serve(&self, wanted: WakeUp, is_closed: bool) -> bool {
+        match self.armed {
+            Some(armed) if is_closed => armed.at == wanted.at,
+            Some(armed) => armed.at <= wanted.at,
+            // To write it again would make a step wait for a commit that needs none.
+            None => !is_closed && !self.has_fired && self.presumed == Some(wanted),
+        }
+    }
+
+    fn note_fired(&mut self, due: &Due) {
+        let Some(row) = due.row else {
+            self.soft = self.soft.filter(|at| *at != due.at);
+            return;
+        };
+        [self.armed, self.presumed] = [self.armed, self.presumed].map(|known| known.filter(|known| *known != row));
+        self.has_fired = true;
+    }
+}
+
 impl Leader {
-    /// Sees to it that the run is woken in time. An early wake-up may stay, it only costs
-    /// a look; once the run is closed that look is spared.
+    /// Sees to it that the run is woken in time.
     pub(super) fn rearm(&mut self, run: &RunKey) {
         let Some(entry) = self.cache.get(run) else { return };
         let Some(state) = &entry.state else { return };
-        let (armed, presumed, soft_armed) = (entry.armed, entry.presumed, entry.soft_armed);
+        let known = entry.wake_ups;
         let wanted = self.wake_up_of(state);
         let soft_wanted = state.soft_deadline();
         let is_closed = state.delete_after().is_some();
-        if soft_wanted != soft_armed {
-            if let Some(at) = soft_armed {
+        if soft_wanted != known.soft {
+            if let Some(at) = known.soft {
                 self.timers.disarm_soft(at, run);
             }
             if let Some(at) = soft_wanted {
                 self.timers.arm_soft(at, run);
             }
-            self.cache.update(run, |entry| entry.soft_armed = soft_wanted);
+            self.cache.update(run, |entry| entry.wake_ups.soft = soft_wanted);
         }
-        let Some(wanted) = wanted else { return };
-        let is_served =
-            armed.is_some_and(|armed| if is_closed { armed.at == wanted.at } else { armed.at <= wanted.at });
-        if is_served {
-            return;
-        }
-        if let Some(before) = armed.or(presumed).filter(|before| *before != wanted) {
+        let Some(wanted) = wanted.filter(|wanted| !known.serve(*wanted, is_closed)) else { return };
+        if let Some(before) = known.armed.or(known.presumed).filter(|before| *before != wanted) {
             self.disarm(before, run);
         }
         self.arm(wanted, run);
         let seq = self.next_seq;
         self.cache.update(run, |entry| {
-            (entry.armed, entry.presumed) = (Some(wanted), None);
+            (entry.wake_ups.armed, entry.wake_ups.presumed) = (Some(wanted), None);
             entry.last_seq = seq;
         });
     }
@@ -58,8 +90,8 @@ impl Leader {
         let Some(entry) = self.cache.get(run) else { return };
         let state = entry.state.as_deref();
         let stated = state.and_then(|state| Some(self.lane_of(state).at(state.deadline().or(state.delete_after())?)));
-        let rows: BTreeSet<WakeUp> = [entry.armed, entry.presumed, stated].into_iter().flatten().collect();
-        let soft = entry.soft_armed;
+        let WakeUps { armed, presumed, soft, .. } = entry.wake_ups;
+        let rows: BTreeSet<WakeUp> = [armed, presumed, stated].into_iter().flatten().collect();
         for wake_up in rows {
             self.disarm(wake_up, run);
         }
@@ -98,10 +130,7 @@ impl Leader {
                 return Ok(true);
             }
             let now = self.read_clock();
-            let Some(due) = self.timers.pop_due(lane, now) else { return Ok(false) };
-            metrics::TASK_REQUESTS.add(["TimerActiveTask", count::TIMER], 1);
-            metrics::TASK_LATENCY_QUEUE.record(["TimerActiveTask", count::TIMER], now.since(due.at));
-            self.read_ahead(lane);
+            let Some(due) = self.next_due(lane, now) else { return Ok(false) };
             self.begin();
             match self.fire(&due, now) {
                 Ok(()) => {}
@@ -113,6 +142,19 @@ impl Leader {
             }
         }
         Ok(true)
+    }
+
+    fn next_due(&mut self, lane: Lane, now: Timestamp) -> Option<Due> {
+        if lane == Lane::Timer
+            && let Some(due) = self.timers.pop_put_off(now, !self.building.is_empty())
+        {
+            return Some(due);
+        }
+        let due = self.timers.pop_due(lane, now)?;
+        metrics::TASK_REQUESTS.add(["TimerActiveTask", count::TIMER], 1);
+        metrics::TASK_LATENCY_QUEUE.record(["TimerActiveTask", count::TIMER], now.since(due.at));
+        self.read_ahead(lane);
+        Some(due)
     }
 
     /// What has slept for long is in old files. Each read of those would stop the shard, if they do not fit into the memory.
@@ -134,7 +176,16 @@ impl Leader {
         match due.run.kind() {
             Kind::Schedule => self.wake_kind::<schedule::State>(due, schedule::Command::Wake)?,
             Kind::Batch => self.wake_kind::<batch::State>(due, batch::Command::Wake)?,
-            Kind::Workflow => self.wake_workflow(due, now)?,
+            Kind::Workflow if self.may_go_unread(due)? => self.delete_run(&due.run)?,
+            // Of a reset that was never finished, see the module `reset`.
+            Kind::Workflow if !self.load(&due.run)? => self.building.delete_prefix(event::prefix(&due.run)),
+            Kind::Workflow => {
+                self.cache.update(&due.run, |entry| entry.wake_ups.note_fired(due));
+                if self.put_off(due, now) {
+                    return Ok(());
+                }
+                self.wake_workflow(&due.run, now)?;
+            }
         }
         if let Some(row) = due.row.filter(|row| !self.is_armed_again(&due.run, *row)) {
             self.building.delete(timer::key(row, &due.run));
@@ -144,27 +195,25 @@ impl Leader {
 
     /// More may be due at one instant than a step does. A closed run that waits for the archive only counts as armed.
     fn is_armed_again(&self, run: &RunKey, row: WakeUp) -> bool {
-        let state = self.cache.get(run).filter(|entry| entry.armed == Some(row)).and_then(|entry| entry.state.as_ref());
+        let state = self
+            .cache
+            .get(run)
+            .filter(|entry| entry.wake_ups.armed == Some(row))
+            .and_then(|entry| entry.state.as_ref());
         state.is_some_and(|state| state.delete_after().is_none())
     }
 
-    fn wake_workflow(&mut self, due: &Due, now: Timestamp) -> Result<(), Fault> {
-        let run = &due.run;
-        if self.may_go_unread(due)? {
-            return self.delete_run(run);
-        }
-        if !self.load(run)? {
-            // Of a reset that was never finished, see the module `reset`.
-            self.building.delete_prefix(event::prefix(run));
-            return Ok(());
-        }
-        self.cache.update(run, |entry| match due.row {
-            Some(row) => {
-                [entry.armed, entry.presumed] =
-                    [entry.armed, entry.presumed].map(|known| known.filter(|known| *known != row))
-            }
-            None => entry.soft_armed = entry.soft_armed.filter(|at| *at != due.at),
-        });
+    /// Says whether it is left for later. An early wake-up only moves its row, which is not worth a commit: a run that lives on would
+    /// have one more for each of its tasks.
+    fn put_off(&mut self, due: &Due, now: Timestamp) -> bool {
+        let state = self.state(&due.run);
+        let deadline = state.deadline().unwrap_or(Timestamp::MAX);
+        let is_early = state.delete_after().is_none() && now < deadline;
+        is_early && self.building.is_empty() && self.timers.put_off(due, now, deadline)
+    }
+
+    /// It is loaded.
+    fn wake_workflow(&mut self, run: &RunKey, now: Timestamp) -> Result<(), Fault> {
         let state = self.state(run);
         let deadlines = [state.deadline(), state.soft_deadline()];
         if state.removable_after().is_some_and(|at| at <= now) {

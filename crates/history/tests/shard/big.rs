@@ -32,6 +32,8 @@ pub(crate) struct Counts {
     pub(crate) event_reads: AtomicUsize,
     /// Of the values that scans have given.
     pub(crate) scanned_bytes: AtomicUsize,
+    /// Scans of history that look into all files.
+    pub(crate) deep_event_reads: AtomicUsize,
     pub(crate) timer_reads: AtomicUsize,
     pub(crate) pending_reads: AtomicUsize,
     /// Set by a test: the store has no room.
@@ -79,6 +81,8 @@ impl Kv for CountingKv {
     fn scan(&self, scan: &Scan) -> Result<Pairs, KvError> {
         if let std::ops::Bound::Included(key) | std::ops::Bound::Excluded(key) = &scan.start {
             self.note_read(key);
+            let is_deep = key.get(2) == Some(&HISTORY_TABLE) && !scan.newest_only;
+            self.counts.deep_event_reads.fetch_add(is_deep.into(), Ordering::Relaxed);
         }
         let pairs = self.inner.scan(scan)?;
         self.counts.scanned_bytes.fetch_add(pairs.iter().map(|(_, value)| value.len()).sum(), Ordering::Relaxed);

@@ -23,6 +23,7 @@ mod dispatch;
 mod failover;
 mod floods;
 mod histories;
+mod long_lived;
 mod pace;
 mod pages;
 mod queries;

@@ -38,7 +38,11 @@ pub(crate) async fn ask(client: &Client, id: &str, stage: Stage) -> Result<wf::U
     client.call("w", Request::Update(request(id, stage))).await
 }
 
-async fn poll(client: &Client, id: &str, stage: Stage) -> Result<wf::PollWorkflowExecutionUpdateResponse, Error> {
+pub(crate) async fn poll(
+    client: &Client,
+    id: &str,
+    stage: Stage,
+) -> Result<wf::PollWorkflowExecutionUpdateResponse, Error> {
     let reference = update::UpdateRef { workflow_execution: Some(execution("w", "")), update_id: id.into() };
     let request = wf::PollWorkflowExecutionUpdateRequest {
         update_ref: Some(reference),

@@ -37,7 +37,7 @@ pub(crate) fn signal(
     request: wf::SignalWorkflowExecutionRequest,
     delay: Delay,
 ) -> Result<Reply, Rejection> {
-    if !request.request_id.is_empty() && step.state.signal_requests.contains(request.request_id.as_str()) {
+    if !request.request_id.is_empty() && step.state.has_seen(&request.request_id) {
         Reached::RequestRepeated.note();
         return Ok(Reply::Empty);
     }

@@ -90,7 +90,7 @@ fn check_in_flight(step: &Step<'_>) -> Result<(), Rejection> {
 pub(crate) fn check_total(step: &Step<'_>) -> Result<(), Rejection> {
     let limit = step.limits.updates_max;
     let by_event = step.state.admitted.iter().filter(|update| update.admitted_event_id != 0).count();
-    if step.state.updates.size() + step.state.admitted.len() - by_event < limit {
+    if step.state.update_count() + step.state.admitted.len() - by_event < limit {
         return Ok(());
     }
     Err(Rejection::FailedPrecondition(format!(

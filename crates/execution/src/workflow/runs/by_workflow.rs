@@ -27,7 +27,7 @@ pub(crate) fn signal(
     command: ByWorkflow<wf::SignalWorkflowExecutionRequest>,
 ) -> Result<Reply, Rejection> {
     let ByWorkflow { source, child_only, request, .. } = command;
-    if step.state.signal_requests.contains(request.request_id.as_str()) {
+    if step.state.has_seen(&request.request_id) {
         return Ok(Reply::Empty);
     }
     if !step.state.is_running() {
@@ -48,7 +48,7 @@ pub(crate) fn request_cancel(
     command: ByWorkflow<wf::RequestCancelWorkflowExecutionRequest>,
 ) -> Result<Reply, Rejection> {
     let ByWorkflow { source, source_event_id, child_only, request } = command;
-    if !step.state.is_running() || step.state.signal_requests.contains(request.request_id.as_str()) {
+    if !step.state.is_running() || step.state.has_seen(&request.request_id) {
         return Ok(Reply::Empty);
     }
     end::check_chain(step, &request.first_execution_run_id)?;

@@ -13,7 +13,7 @@ use crate::policy::duration;
 use crate::stored;
 use crate::workflow::state::{
     Change, Delivery, Note, Soft, State, activities, attached, callback, held, options, outgoing, pause, properties,
-    reset, reset_point, timers, updates,
+    receipts, reset, reset_point, timers, updates,
 };
 
 /// Total: every change that `decide` ever returned can be applied.
@@ -181,12 +181,7 @@ fn apply_note(state: &mut State, note: &Note) {
             remove_buffered(state, *sequence);
         }
         Note::Flushed { first, next } => (*first..*next).for_each(|sequence| remove_buffered(state, sequence)),
-        Note::SignalRequested { request_id } => {
-            if !state.signal_requests.contains(request_id.as_str()) {
-                state.item_added(request_id.len());
-                state.signal_requests.insert_mut(request_id.as_str().into());
-            }
-        }
+        Note::SignalRequested { request_id } => receipts::add_signal_request(state, request_id),
         Note::SearchAttribute { name, value } => properties::search_attribute(state, name, value.as_deref()),
         Note::TransientTaskScheduled(task) => schedule_task(state, *task),
         Note::TaskHeartbeat { original_scheduled_time } => {

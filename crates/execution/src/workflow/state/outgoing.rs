@@ -308,12 +308,6 @@ impl State {
         !self.outgoing.errands.is_empty()
     }
 
-    /// Whether another workflow's request was carried out here.
-    #[must_use]
-    pub fn has_seen(&self, request_id: &str) -> bool {
-        self.signal_requests.contains(request_id)
-    }
-
     /// The run before this one in its chain.
     #[must_use]
     pub fn continued_run_id(&self) -> Option<&str> {

@@ -8,6 +8,7 @@ use temporalio_protos::temporal::api::history::v1::history_event::Attributes;
 
 use crate::activity::Activity;
 use crate::stored;
+use crate::workflow::state::receipts::Unread;
 use crate::workflow::state::{Change, Note, State, activities, held, options, outgoing, size, timers, updates};
 
 /// One stored row of a run's state.
@@ -98,6 +99,20 @@ impl RowKey {
         };
         key.push(tag);
         key.extend_from_slice(rest);
+    }
+
+    /// The first key behind those of all rows of its kind.
+    pub(crate) fn behind_kind(&self) -> Vec<u8> {
+        vec![self.to_bytes()[0] + 1]
+    }
+
+    /// What a client has chosen of it.
+    #[must_use]
+    pub fn id(&self) -> Option<&str> {
+        match self {
+            Self::SignalRequest(id) | Self::RequestId(id) | Self::Callbacks(id) | Self::Update(id) => Some(id),
+            _ => None,
+        }
     }
 
     /// The inverse of `to_bytes`; none when the bytes are no key.
@@ -200,7 +215,7 @@ impl State {
         Some(bytes.into())
     }
 
-    /// Rebuilds the state from all its rows.
+    /// Rebuilds the state from all its rows, but for receipts that [can stay unread](State::behind_receipts).
     pub fn decode(rows: &[(RowKey, Bytes)]) -> Result<Self, DecodeError> {
         let mut state = Self::new();
         let mut inputs = std::collections::BTreeMap::new();
@@ -250,6 +265,7 @@ impl State {
             activities::put(&mut state, id, Activity { input, row: Arc::new(row) });
         }
         outgoing::index(&mut state);
+        state.unread = Unread::of(&state);
         state.items_bytes = size::items_bytes(&state);
         state.memo_bytes = state.memo.as_deref().map_or(0, Message::encoded_len);
         state.search_attributes_changed();
@@ -329,7 +345,7 @@ fn rows_of_note(note: &Note, rows: &mut Vec<RowKey>) {
         }
         Note::Unbuffered { sequence } => rows.push(RowKey::Buffered(*sequence)),
         Note::Flushed { first, next } => rows.extend((*first..*next).map(RowKey::Buffered)),
-        Note::SignalRequested { request_id } => rows.push(RowKey::SignalRequest(request_id.clone())),
+        Note::SignalRequested { request_id } => rows.extend([RowKey::Core, RowKey::SignalRequest(request_id.clone())]),
         Note::SearchAttribute { .. } => rows.push(RowKey::SearchAttributes),
         Note::TransientTaskScheduled(_)
         | Note::TaskHeartbeat { .. }

@@ -5,7 +5,7 @@
 
 use prost::Message;
 
-use crate::workflow::state::State;
+use crate::workflow::state::{State, receipts};
 
 /// Bytes of everything that can become large: activities with their failures and heartbeat
 /// details, buffered events, request ids of signals, memo and search attributes. Inputs of
@@ -18,8 +18,7 @@ pub(crate) fn state_bytes(state: &State) -> usize {
 pub(crate) fn items_bytes(state: &State) -> usize {
     let activities: usize = state.activities.values().map(|activity| activity.row.encoded_len()).sum();
     let buffered: usize = state.buffered.values().map(|event| event.encoded_len()).sum();
-    let signals: usize = state.signal_requests.iter().map(|id| id.len()).sum();
-    activities + buffered + signals
+    activities + buffered + receipts::known_bytes(state) + state.unread.signal_request_bytes
 }
 
 impl State {

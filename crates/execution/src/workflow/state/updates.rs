@@ -8,7 +8,7 @@ use temporalio_protos::temporal::api::history::v1::WorkflowExecutionUpdateAccept
 use temporalio_protos::temporal::api::history::v1::history_event::Attributes;
 
 use crate::stored;
-use crate::workflow::state::{Admitted, Delivery, State, attached};
+use crate::workflow::state::{Admitted, Delivery, State, attached, receipts};
 
 /// How far an update is.
 #[derive(Clone, PartialEq, Debug)]
@@ -25,7 +25,7 @@ pub enum UpdateStage {
 }
 
 impl State {
-    /// How far the update with this id is.
+    /// How far the update with this id is. See [`State::may_lack`].
     #[must_use]
     pub fn update_stage(&self, id: &str) -> UpdateStage {
         match self.updates.get(id) {
@@ -65,6 +65,7 @@ pub(crate) fn apply(state: &mut State, event_id: i64, attributes: &Attributes) {
         _ => row.completed_event_id = event_id,
     }
     put(state, id, row);
+    receipts::count_updates(state);
 }
 
 /// The request id that a client gave its update, if any.

@@ -333,7 +333,7 @@ pub(crate) fn suggest_continue_as_new(step: &Step<'_>) -> Vec<i32> {
     let limits = step.limits;
     let too_large = core.history_size_bytes >= limits.history_size_bytes_suggest_continue_as_new as u64;
     let too_long = core.next_event_id >= limits.history_events_suggest_continue_as_new;
-    let updates = step.state.updates.size() + step.state.admitted.len();
+    let updates = step.state.update_count() + step.state.admitted.len();
     let too_many = updates >= limits.updates_suggest_continue_as_new;
     let reasons = [
         (too_large, SuggestContinueAsNewReason::HistorySizeTooLarge),
