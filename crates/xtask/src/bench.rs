@@ -32,6 +32,8 @@ pub(crate) enum Part {
     Polls,
     /// Workflows of the SDK for Go that are long or wide, beside small ones.
     Shapes,
+    /// Signals and updates for workflows that have had thousands, and are not in memory.
+    Entities,
     /// A million closed workflows, kept and then removed.
     Closed,
     /// The same with 64 shards.
@@ -158,6 +160,7 @@ fn prepare(part: Part) -> Result<(&'static str, Option<OsString>)> {
         Part::Shards => ("shards.py", None),
         Part::Polls => ("polls.py", None),
         Part::Shapes => ("shapes.py", Some(e2e::go_build("./shapes")?.into())),
+        Part::Entities => ("entities.py", Some(e2e::go_build("./entities")?.into())),
         Part::Closed => ("aging.py", Some("closed".into())),
         Part::Closed64 => ("aging.py", Some("closed64".into())),
         Part::Memory => ("memory.py", None),
