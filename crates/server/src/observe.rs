@@ -40,7 +40,7 @@ const METRICS_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// A connection on which no request begins for this long is closed.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(60);
-/// How often it is looked whether sleeping tasks are woken in time, and the log goes on.
+/// How often it is looked whether sleeping tasks are woken in time, the log goes on, and a leader is known.
 const PULSE_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Cheap to clone.
@@ -93,7 +93,7 @@ impl Observer {
             metrics::RUNTIME_DELAY.record([], wanted.elapsed());
             telemetry::tell_repeats();
             if let Some(parts) = self.inner.parts.get() {
-                self.inner.progress.note(parts.wal.unsettled());
+                self.inner.progress.look_at(parts);
             }
         }
     }

@@ -18,6 +18,7 @@ import subprocess
 import sys
 import tempfile
 import time
+import urllib.error
 import urllib.request
 from collections.abc import AsyncIterator, Awaitable, Callable
 from datetime import timedelta
@@ -111,19 +112,46 @@ async def meanwhile(trouble: Awaitable) -> AsyncIterator[None]:
         await asyncio.gather(task, return_exceptions=True)
 
 
-async def all_is_well(stage: Stage, client: Client) -> None:
-    disturbing = lambda seconds: stage.prometheus.fired("perpetuo", seconds) - OF_THE_MACHINE  # noqa: E731
-    # Some tell of the first moments of the cluster.
-    await stage.until("these alerts go on firing", lambda: disturbing(2))
-    begun = time.monotonic()
-    for number in range(50):
-        await client.execute_workflow(Deed.run, "complete", id=f"well-{number}", task_queue=QUEUE)
-    for node in stage.nodes:
+def assert_ready(node: dict) -> None:
+    try:
         with urllib.request.urlopen(f"http://{node['metrics_address']}/readyz?verbose") as page:
             assert page.read().endswith(b"ok\n")
-    fired = disturbing(int(time.monotonic() - begun) + 1)
-    assert not fired, f"all is well, and these alerts fire: {fired}"
-    stage.say("no alert fires while all is well")
+    except urllib.error.HTTPError as error:
+        raise AssertionError(f"node {node['id']} is not ready:\n{error.read().decode()}") from error
+
+
+async def all_are_seen(stage: Stage) -> None:
+    """Until Prometheus has looked at each node anew, and has gone through its rules after that. All are ready meanwhile."""
+
+    def ask_until(query: str) -> None:
+        deadline = time.monotonic() + PATIENCE_SECONDS
+        while not stage.prometheus.has(query):
+            assert time.monotonic() < deadline, query
+            for node in stage.nodes * 20:
+                assert_ready(node)
+
+    await asyncio.to_thread(ask_until, f'count(timestamp(perpetuo_ready{{job="perpetuo"}}) > {time.time()}) == {len(stage.nodes)}')
+    # The node that is alone makes an alert fire all the time.
+    await asyncio.to_thread(ask_until, f"timestamp(ALERTS) > {time.time()}")
+
+
+async def all_is_well(stage: Stage, client: Client) -> None:
+    disturbing = lambda seconds: stage.prometheus.fired("perpetuo", seconds) - OF_THE_MACHINE  # noqa: E731
+    # Leaders are handed over in the first seconds, and later if the machine stands still. Alerts that do not wait may tell of that.
+    for attempt in range(5):
+        await all_are_seen(stage)
+        terms = stage.cluster.terms()
+        await all_are_seen(stage)
+        await stage.until("these alerts go on firing", lambda: disturbing(2))
+        begun = time.monotonic()
+        for number in range(50):
+            await client.execute_workflow(Deed.run, "complete", id=f"well-{attempt}-{number}", task_queue=QUEUE)
+        await all_are_seen(stage)
+        fired = disturbing(int(time.monotonic() - begun) + 1)
+        if stage.cluster.terms() == terms:
+            assert not fired, f"all is well, and these alerts fire: {fired}"
+            return stage.say("no alert fires while all is well")
+    raise AssertionError("leaders change all the time")
 
 
 async def one_without_answer(stage: Stage, client: Client) -> None:

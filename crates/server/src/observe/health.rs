@@ -4,7 +4,8 @@
 //! |---|---|---|---|
 //! | reading its data, looking for the others | ✓ | no | no |
 //! | serving | ✓ | ✓ | ✓ |
-//! | no leader of the metadata group known | ✓ | no | ✓ |
+//! | the metadata group changes its leader | ✓ | ✓, and says so | ✓ |
+//! | none has been known for three seconds | ✓ | no | ✓ |
 //! | the disk is nearly full | ✓ | ✓, and says so | by service |
 //! | draining, about to stop | ✓ | no | no |
 //! | the disk is stalled, and the node stands aside | ✓ | no | no |
@@ -29,6 +30,9 @@ use crate::lifecycle::Phase;
 
 /// A write of the log that takes longer will not come back.
 const STUCK_AFTER: Duration = Duration::from_secs(30);
+/// Longer than some rounds of an election. All nodes lack a leader in the same moments, also when it is only handed over: if they said
+/// so at once, a load balancer would have nobody left.
+const LEADERLESS_AFTER: Duration = Duration::from_secs(3);
 
 /// One question and its answer.
 pub(super) struct Check {
@@ -43,16 +47,32 @@ enum Verdict {
     Bad(String),
 }
 
-/// Whether the log goes on.
+/// What is only wrong if it lasts.
 #[derive(Default)]
 pub(super) struct Progress {
     /// The oldest write that is not durable, and since when it has been that.
     last: Mutex<Option<(u64, Instant)>>,
+    leader: Mutex<Leader>,
+}
+
+/// That of the metadata group.
+#[derive(Clone, Copy, Default)]
+enum Leader {
+    #[default]
+    NeverKnown,
+    Known,
+    LackedSince(Instant),
 }
 
 impl Progress {
-    /// To be called again and again, with [`storage::Wal::unsettled`].
-    pub(super) fn note(&self, unsettled: Range<u64>) {
+    /// To be called again and again.
+    pub(super) fn look_at(&self, parts: &Parts) {
+        self.note(parts.wal.unsettled());
+        self.quorum(knows_leader(parts));
+    }
+
+    /// With [`storage::Wal::unsettled`].
+    fn note(&self, unsettled: Range<u64>) {
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         if unsettled.is_empty() || last.is_none_or(|(oldest, _)| oldest != unsettled.start) {
             *last = Some((unsettled.start, Instant::now()));
@@ -68,6 +88,26 @@ impl Progress {
             Verdict::Bad(format!("the disk has not answered for {} s", still.as_secs()))
         };
         Check { name: "log", verdict }
+    }
+
+    /// Notes whether a leader is known now, and says what follows from that.
+    fn quorum(&self, knows_leader: bool) -> Check {
+        let mut leader = self.leader.lock().unwrap_or_else(PoisonError::into_inner);
+        *leader = match *leader {
+            _ if knows_leader => Leader::Known,
+            Leader::Known => Leader::LackedSince(Instant::now()),
+            lacked @ (Leader::NeverKnown | Leader::LackedSince(_)) => lacked,
+        };
+        let verdict = match *leader {
+            Leader::Known => Verdict::Good,
+            Leader::LackedSince(since) if since.elapsed() < LEADERLESS_AFTER => {
+                Verdict::Noted("the metadata group elects a leader".to_owned())
+            }
+            Leader::NeverKnown | Leader::LackedSince(_) => {
+                Verdict::Bad("no leader of the metadata group is known".to_owned())
+            }
+        };
+        Check { name: "quorum", verdict }
     }
 }
 
@@ -85,7 +125,6 @@ pub(super) fn ready(parts: &Parts, phase: Phase, progress: &Progress) -> Vec<Che
         let verdict = problem.map_or(Verdict::Good, |problem| Verdict::Bad(problem.to_owned()));
         Check { name, verdict }
     };
-    let knows_leader = leader_is_known(*parts.node.metadata_group().role().borrow());
     let knows_cluster = !parts.node.namespaces().is_empty();
     let disk = parts.node.disk_shortage().map_or(Verdict::Good, |shortage| {
         Verdict::Noted(format!("{} bytes are free in {}", shortage.free_bytes, shortage.place))
@@ -98,14 +137,15 @@ pub(super) fn ready(parts: &Parts, phase: Phase, progress: &Progress) -> Vec<Che
     vec![
         check("phase", (phase != Phase::Serving).then_some(phase.name())),
         check("metadata", (!knows_cluster).then_some("nothing is known of the cluster yet")),
-        check("quorum", (!knows_leader).then_some("no leader of the metadata group is known")),
+        progress.quorum(knows_leader(parts)),
         progress.check(),
         Check { name: "stall", verdict: stall },
         Check { name: "disk", verdict: disk },
     ]
 }
 
-const fn leader_is_known(role: Role) -> bool {
+fn knows_leader(parts: &Parts) -> bool {
+    let role = *parts.node.metadata_group().role().borrow();
     match role {
         Role::Leader { .. } => true,
         Role::Follower { leader, .. } | Role::Learner { leader, .. } => leader.is_some(),
@@ -155,6 +195,23 @@ mod tests {
         assert!(!is_good(&progress));
         progress.note(2..5);
         assert!(is_good(&progress));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_leader_has_to_lack_for_a_while() {
+        let progress = Progress::default();
+        let is_ready = |knows_leader| is_good(&[progress.quorum(knows_leader)]);
+        assert!(!is_ready(false), "there never was one");
+        for _ in 0..2 {
+            assert!(is_ready(true));
+            // As if the process had stood still: that time does not count.
+            tokio::time::advance(LEADERLESS_AFTER * 10).await;
+            assert!(is_ready(false));
+            tokio::time::advance(Duration::from_millis(2_999)).await;
+            assert!(is_ready(false));
+            tokio::time::advance(Duration::from_millis(1)).await;
+            assert!(!is_ready(false));
+        }
     }
 
     #[test]
