@@ -157,6 +157,7 @@ enum Cluster {
     /// Say which nodes live, whether every shard has a leader, and what that means.
     ///
     /// Exit code 0: healthy. 3: nodes are dead or far behind, or shards have no leader. 1: nobody answers.
+    /// A leader that is just being elected or handed over is waited for, up to a second.
     Status(operators::Args),
     /// Say whether a node can be stopped without harm.
     ///

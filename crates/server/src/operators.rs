@@ -16,7 +16,10 @@ mod top;
 mod tuning;
 mod view;
 
+use std::time::Duration;
+
 use serde_json::json;
+use tokio::time::Instant;
 
 use crate::admin::proto::GetClusterStatusRequest;
 use crate::exit::Verdict;
@@ -40,6 +43,10 @@ pub(crate) use tuning::{
     DiffArgs, GetArgs, LogLevelArgs, SetArgs, UnsetArgs, diff, get, list as list_config, log_level, set, unset,
 };
 
+/// A handover takes some milliseconds. A leader that lacks for longer than this is worth telling.
+const ELECTION_PATIENCE: Duration = Duration::from_secs(1);
+const LOOK_INTERVAL: Duration = Duration::from_millis(50);
+
 /// Arguments that all of these commands have.
 #[derive(clap::Args, Debug)]
 pub(crate) struct Args {
@@ -52,7 +59,21 @@ pub(crate) struct Args {
 
 impl Args {
     async fn cluster(&self) -> anyhow::Result<Cluster> {
-        Ok(Cluster::of(self.target.ask("GetClusterStatus", GetClusterStatusRequest {}).await?))
+        let look = async || Ok(Cluster::of(self.target.ask("GetClusterStatus", GetClusterStatusRequest {}).await?));
+        between_elections(look).await
+    }
+}
+
+/// Looks again for a while if leaders are just changing. Nodes hand them over to spread them, and a healthy cluster would be called
+/// unavailable for that.
+async fn between_elections(mut look: impl AsyncFnMut() -> anyhow::Result<Cluster>) -> anyhow::Result<Cluster> {
+    let deadline = Instant::now() + ELECTION_PATIENCE;
+    loop {
+        let cluster = look().await?;
+        if !cluster.is_electing() || Instant::now() >= deadline {
+            return Ok(cluster);
+        }
+        tokio::time::sleep(LOOK_INTERVAL).await;
     }
 }
 

@@ -91,6 +91,11 @@ impl Cluster {
         self.shards.iter().chain([&self.facts])
     }
 
+    /// Whether a group lacks a leader that has the majority to elect one.
+    pub(super) fn is_electing(&self) -> bool {
+        self.groups().any(|group| group.has(Problem::NoLeader) && !group.has(Problem::NoMajority))
+    }
+
     /// Nodes that say nothing.
     pub(super) fn missing(&self) -> Vec<u64> {
         let is_missing = |node: &&Node| node.state == "dead" || node.state == "silent";

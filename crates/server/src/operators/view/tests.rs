@@ -1,6 +1,7 @@
 //! What a cluster comes to, from made-up reports of its nodes.
 
 use super::*;
+use crate::operators::between_elections;
 
 /// Nodes 1 to 3; who answers, and who leads each shard, as those say who do.
 fn cluster(answers: [bool; 3], leaders: &[u64]) -> Cluster {
@@ -28,6 +29,22 @@ fn cluster(answers: [bool; 3], leaders: &[u64]) -> Cluster {
         shards: (1..).take(leaders.len()).collect(),
         features: vec![],
     })
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_is_being_elected_is_waited_for_but_not_for_long() {
+    let told = async |answers, looks_without_leader| {
+        let (begun, mut looks) = (tokio::time::Instant::now(), 0);
+        let look = async || {
+            looks += 1;
+            Ok(cluster(answers, if looks > looks_without_leader { &[1, 1] } else { &[0, 1] }))
+        };
+        (between_elections(look).await.unwrap().health().word(), begun.elapsed().as_millis())
+    };
+    assert_eq!(told([true; 3], 0).await, ("healthy", 0));
+    assert_eq!(told([true; 3], 2).await, ("healthy", 100));
+    assert_eq!(told([true; 3], usize::MAX).await, ("unavailable", 1000));
+    assert_eq!(told([true, false, false], usize::MAX).await, ("unavailable", 0));
 }
 
 #[test]
