@@ -23,7 +23,7 @@ mod fire;
 
 pub mod replay;
 
-pub use client::update::{aborted_by_closing, aborted_by_continuing};
+pub use client::update::{aborted_by_closing, aborted_by_continuing, update_id};
 pub use command::{
     ActivityTarget, AdoptWorkflowTask, ByWorkflow, CancelActivity, ChildClosed, Command, CompleteActivity,
     CompleteWorkflowTask, FailActivity, FailWorkflowTask, FinishErrand, FreshIds, Heartbeat, Parent,

@@ -9,6 +9,7 @@ use temporalio_protos::temporal::api::history::v1::HistoryEvent;
 use temporalio_protos::temporal::api::workflowservice::v1 as wf;
 
 use crate::policy::start_policy::Attach;
+use crate::workflow::client::update::update_id;
 use crate::workflow::operator::options::UpdateOptions;
 use crate::workflow::operator::reset::{Displace, Reset};
 use crate::workflow::runs::errand_request::ErrandOutcome;
@@ -254,17 +255,48 @@ impl Command {
             Self::Signal(request) | Self::SignalSkippingDelay(request) => signal(&request.request_id),
             Self::SignalByWorkflow(command) => signal(&command.request.request_id),
             Self::CancelByWorkflow(command) => signal(&command.request.request_id),
-            Self::AdmitUpdate(asked) => {
-                let meta = asked.request.as_ref().and_then(|request| request.meta.as_ref());
-                vec![update(meta.map_or("", |meta| &meta.update_id))]
-            }
+            Self::AdmitUpdate(asked) => vec![update(update_id(asked))],
             Self::CompleteWorkflowTask(command) => {
                 command.request.messages.iter().map(|message| update(&message.protocol_instance_id)).collect()
             }
             Self::Reapply(events) => {
                 events.iter().filter_map(|event| updates::id_of(event.attributes.as_ref()?)).map(update).collect()
             }
-            _ => Vec::new(),
+            // Each by its name: a new one that is forgotten here would do something twice.
+            Self::Start(..)
+            | Self::StartWorkflowTask(..)
+            | Self::AdoptWorkflowTask(..)
+            | Self::KeepWorkflowTask
+            | Self::PreviewWorkflowTask
+            | Self::ReleaseBuffered
+            | Self::FailWorkflowTask(..)
+            | Self::StartActivityTask(..)
+            | Self::ReturnActivityTask(..)
+            | Self::CompleteActivity(..)
+            | Self::FailActivity(..)
+            | Self::CancelActivity(..)
+            | Self::Heartbeat(..)
+            | Self::Attach(..)
+            | Self::RequestCancel(..)
+            | Self::Terminate(..)
+            | Self::PauseActivity(..)
+            | Self::UnpauseActivity(..)
+            | Self::ResetActivity(..)
+            | Self::UpdateActivityOptions(..)
+            | Self::FireTimers(..)
+            | Self::ClearSticky
+            | Self::UpdateOptions(..)
+            | Self::Pause(..)
+            | Self::Unpause(..)
+            | Self::Delete
+            | Self::Reset(..)
+            | Self::FinishReset
+            | Self::ResetTo(..)
+            | Self::Displace(..)
+            | Self::TerminateByWorkflow(..)
+            | Self::ScheduleFirstTask
+            | Self::ChildClosed(..)
+            | Self::FinishErrand(..) => Vec::new(),
         }
     }
 }

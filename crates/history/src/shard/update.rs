@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use api::Error;
-use execution::workflow::{Change, Command, Reply, Soft, State, UpdateEnd, UpdateStage};
+use execution::workflow::{Change, Command, Reply, Soft, State, UpdateEnd, UpdateStage, update_id};
 use temporalio_protos::temporal::api::failure::v1::Failure;
 use temporalio_protos::temporal::api::history::v1::history_event::Attributes;
 use temporalio_protos::temporal::api::update::v1::{Outcome, outcome};
@@ -145,11 +145,6 @@ pub(super) fn give_up(updates: &mut Updates, run: &RunKey) -> bool {
         updates.remove(run);
     }
     is_deserted
-}
-
-pub(super) fn update_id(request: &UpdateWorkflowExecutionRequest) -> &str {
-    let meta = request.request.as_ref().and_then(|request| request.meta.as_ref());
-    meta.map_or("", |meta| &meta.update_id)
 }
 
 /// The update that a change is about, and how far it is now.

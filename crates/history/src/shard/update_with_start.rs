@@ -9,7 +9,7 @@
 use api::Error;
 use api::internal::UpdateWithStart;
 use execution::policy::start_policy::{CurrentRun, StartDecision, decide_start};
-use execution::workflow::UpdateStage;
+use execution::workflow::{UpdateStage, update_id};
 use temporalio_protos::temporal::api::enums::v1::{WorkflowExecutionStatus, WorkflowIdConflictPolicy};
 use temporalio_protos::temporal::api::workflowservice::v1::{
     StartWorkflowExecutionRequest, StartWorkflowExecutionResponse, UpdateWorkflowExecutionRequest,
@@ -19,7 +19,6 @@ use super::input::{Answer, UpdateWait};
 use super::leader::{Fault, Leader};
 use super::requests::Caller;
 use super::start::{Begin, link_to_start};
-use super::update::update_id;
 use crate::error::{self, rejected};
 use crate::run::WorkflowKey;
 

@@ -35,13 +35,18 @@ use crate::workflow::tasks::{end, update};
 /// From this attempt on a workflow task counts as failing, and updates fail at once.
 const FAILING_ATTEMPT: i32 = 3;
 
+/// Empty if it has none, which the frontend does not let pass.
+#[must_use]
+pub fn update_id(asked: &UpdateWorkflowExecutionRequest) -> &str {
+    let meta = asked.request.as_ref().and_then(|request| request.meta.as_ref());
+    meta.map_or("", |meta| &meta.update_id)
+}
+
 /// `UpdateWorkflowExecution`, less the waiting.
 pub(crate) fn admit(step: &mut Step<'_>, asked: UpdateWorkflowExecutionRequest) -> Result<Reply, Rejection> {
     end::check_chain(step, &asked.first_execution_run_id)?;
-    let request = asked.request.unwrap_or_default();
-    let id = request.meta.as_ref().map_or("", |meta| &meta.update_id);
     let state = &step.state;
-    let stage = state.update_stage(id);
+    let stage = state.update_stage(update_id(&asked));
     if state.is_paused() {
         return Err(Rejection::FailedPrecondition("Workflow is paused. Cannot update the workflow.".into()));
     }
@@ -59,8 +64,10 @@ pub(crate) fn admit(step: &mut Step<'_>, asked: UpdateWorkflowExecutionRequest) 
     }
     check_in_flight(step)?;
     check_total(step)?;
+    let id = update_id(&asked).into();
+    let request = asked.request.unwrap_or_default();
     check_bytes(step, &request)?;
-    update::remember(step, id.into(), Some(request));
+    update::remember(step, id, Some(request));
     speculative::schedule_unwritten(step);
     Ok(Reply::Update(UpdateStage::Admitted))
 }
