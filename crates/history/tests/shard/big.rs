@@ -38,6 +38,8 @@ pub(crate) struct Counts {
     pub(crate) pending_reads: AtomicUsize,
     /// Set by a test: the store has no room.
     pub(crate) is_full: AtomicBool,
+    /// Set by a test: the newest layer has only deletions, wherever a scan looks.
+    pub(crate) hides_from_newest: AtomicBool,
     /// The keys that were read ahead.
     pub(crate) announced: Mutex<BTreeSet<Vec<u8>>>,
     /// By table: reads that did not begin with one of those.
@@ -83,6 +85,9 @@ impl Kv for CountingKv {
             self.note_read(key);
             let is_deep = key.get(2) == Some(&HISTORY_TABLE) && !scan.newest_only;
             self.counts.deep_event_reads.fetch_add(is_deep.into(), Ordering::Relaxed);
+        }
+        if scan.newest_only && self.counts.hides_from_newest.load(Ordering::Relaxed) {
+            return Ok(Vec::new());
         }
         let pairs = self.inner.scan(scan)?;
         self.counts.scanned_bytes.fetch_add(pairs.iter().map(|(_, value)| value.len()).sum(), Ordering::Relaxed);

@@ -1,10 +1,11 @@
-//! Runs that live for long: a step costs what it would in their first minute, also when they have left the cache.
+//! Runs that live for long: which rows a step reads and how many commits it has, also when they have left the cache.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use api::internal::history_request::Request;
 use api::internal::{SignalByWorkflow, Source, UpdateWithStart};
+use storage::{Batch, Kv as _};
 use temporalio_protos::temporal::api::command::v1::{
     Command, ContinueAsNewWorkflowExecutionCommandAttributes, command::Attributes,
 };
@@ -13,7 +14,7 @@ use temporalio_protos::temporal::api::enums::v1::{CommandType, EventType};
 use temporalio_protos::temporal::api::workflowservice::v1 as wf;
 use tokio::time::{Instant, sleep};
 
-use crate::big::TIMER_TABLE;
+use crate::big::{STATE_TABLE, TIMER_TABLE};
 use crate::client::{Client, QUEUE, execution, start_timer, sticky, types};
 use crate::retention::keys;
 use crate::updates::{accept, answer, ask, idle, poll, request, respond};
@@ -67,6 +68,43 @@ fn a_run_is_read_without_most_of_its_receipts() {
     let (young, old) = (read(20), read(200));
     // Some numbers have a byte more.
     assert!(young > 0 && old < young + 40, "{young} and {old} bytes");
+}
+
+#[test]
+fn one_whose_totals_an_older_version_has_dropped_is_read_whole_and_gets_them_back() {
+    /// Fields 24 and 25 of the core, as zeros. The last value of a field counts.
+    const NO_TOTALS: [u8; 6] = [0xC0, 1, 0, 0xC8, 1, 0];
+    let mut world = aged(100);
+    (world.config.verify_rows, world.config.history_page_events_max) = (false, 10_000);
+    let read = async |life: &Life| {
+        let before = world.counts.scanned_bytes.load(Ordering::Relaxed);
+        life.client.describe("w").await.unwrap();
+        world.counts.scanned_bytes.load(Ordering::Relaxed) - before
+    };
+    let repeat = async |client: &Client| {
+        let before = client.history("w").await;
+        client.raw("w", Request::Signal(signal(99))).await.unwrap();
+        assert!(ask(client, "0099", Stage::Completed).await.unwrap().outcome.is_some());
+        assert_eq!(client.history("w").await, before);
+    };
+    let whole = world.live(async |life| {
+        sleep(SECOND).await;
+        let key = keys(life).await.into_iter().find(|key| key[2] == STATE_TABLE).unwrap();
+        let (store, mut batch) = (life.store().await, Batch::default());
+        batch.put(key.clone(), [&store.get(&key).unwrap().unwrap()[..], &NO_TOTALS].concat());
+        store.write(batch).unwrap();
+        let whole = read(life).await;
+        repeat(&life.client).await;
+        life.client.raw("w", Request::Signal(signal(100))).await.unwrap();
+        update(&life.client, "0100").await;
+        whole
+    });
+    world.live(async |life| {
+        sleep(SECOND).await;
+        let lean = read(life).await;
+        assert!(lean > 0 && lean < whole * 2 / 3, "{lean} and {whole} bytes");
+        repeat(&life.client).await;
+    });
 }
 
 #[test]
@@ -149,14 +187,17 @@ async fn wake_ups(life: &Life) -> Vec<bytes::Bytes> {
     keys(life).await.into_iter().filter(|key| key[2] == TIMER_TABLE).collect()
 }
 
+/// Ids of the shard of `w`.
+fn neighbours(life: &Life) -> impl Iterator<Item = String> {
+    let is_first = |id: &str| life.client.addressed(id, Request::Signal(signal(0))).cell < u32::from(base::CELLS / 2);
+    (0..).map(|number| format!("other-{number}")).filter(move |id| is_first(id) == is_first("w"))
+}
+
 #[test]
 fn an_early_wake_up_goes_with_the_next_proposal_or_waits_for_one_in_vain() {
     World::new().live(async |life| {
         fall_asleep(&life.client, "w", HOUR).await;
-        // Of the same shard, and without wake-ups of its own.
-        let is_near =
-            |id: &String| life.client.addressed(id, Request::Signal(signal(0))).cell < u32::from(base::CELLS / 2);
-        let mut others = (0..).map(|number| format!("other-{number}")).filter(|id| is_near(id) == is_near(&"w".into()));
+        let mut others = neighbours(life);
         let of_timer = wake_ups(life).await;
         for has_company in [true, false] {
             disturb(&life.client, "w").await;
@@ -170,6 +211,58 @@ fn an_early_wake_up_goes_with_the_next_proposal_or_waits_for_one_in_vain() {
                 sleep(2 * SECOND).await;
             }
             assert_eq!(wake_ups(life).await, of_timer);
+        }
+    });
+}
+
+#[test]
+fn it_is_moved_also_if_its_run_has_left_the_cache_meanwhile() {
+    let mut world = World::new();
+    world.config.cache_runs_max = 1;
+    world.live(async |life| {
+        let others: Vec<_> = neighbours(life).take(3).collect();
+        for id in &others {
+            life.client.start(id).await;
+            life.client.complete(&life.client.poll_workflow(QUEUE).await, vec![]).await.unwrap();
+        }
+        sleep(HOUR).await;
+        fall_asleep(&life.client, "w", HOUR).await;
+        let of_timer = wake_ups(life).await;
+        disturb(&life.client, "w").await;
+        sleep(STICKY_TIMEOUT + SECOND).await;
+        for id in &others {
+            life.client.describe(id).await.unwrap();
+        }
+        assert_ne!(wake_ups(life).await, of_timer);
+        let reads = || world.counts.state_reads.load(Ordering::Relaxed);
+        let before = reads();
+        sleep(10 * SECOND).await;
+        assert!(reads() > before, "it had left");
+        assert_eq!(wake_ups(life).await, of_timer);
+    });
+}
+
+#[test]
+fn many_early_wake_ups_are_worth_a_commit() {
+    const PLACES: usize = 64;
+    let mut world = World::new();
+    // Or some would be left for the proposal after.
+    (world.config.deletions_per_batch_max, world.config.timers_per_turn_max) = (4 * PLACES, 4 * PLACES);
+    world.live(async |life| {
+        let ids: Vec<_> = neighbours(life).take(PLACES + 1).collect();
+        for id in &ids {
+            fall_asleep(&life.client, id, HOUR).await;
+        }
+        sleep(HOUR / 2).await;
+        let of_timers = wake_ups(life).await;
+        for (disturbed, left) in [(PLACES, PLACES), (PLACES + 1, 0)] {
+            for id in &ids[..disturbed] {
+                disturb(&life.client, id).await;
+            }
+            sleep(STICKY_TIMEOUT + SECOND).await;
+            assert_eq!(wake_ups(life).await.iter().filter(|key| !of_timers.contains(key)).count(), left);
+            sleep(20 * SECOND).await;
+            assert_eq!(wake_ups(life).await, of_timers);
         }
     });
 }
@@ -255,5 +348,20 @@ fn a_task_for_a_sticky_queue_looks_for_no_old_history() {
         let events: Vec<_> = events.iter().map(|event| event.event_type()).collect();
         assert_eq!(events[..2], [EventType::WorkflowTaskCompleted, EventType::WorkflowExecutionSignaled]);
         assert_eq!(reads(), before);
+    });
+}
+
+#[test]
+fn it_does_if_the_newest_layer_of_the_store_lacks_its_events() {
+    let world = World::new();
+    world.live(async |life| {
+        fall_asleep(&life.client, "w", HOUR).await;
+        life.client.signal("w", "s").await.unwrap();
+    });
+    world.counts.hides_from_newest.store(true, Ordering::Relaxed);
+    world.live(async |life| {
+        let events = life.client.poll_workflow(STICKY).await.history.unwrap().events;
+        assert_eq!(events.iter().map(|event| event.event_id).collect::<Vec<_>>(), [4, 5, 6, 7, 8]);
+        assert!(world.counts.deep_event_reads.load(Ordering::Relaxed) > 0);
     });
 }
