@@ -138,6 +138,10 @@ impl World {
         assert!(decoded == self.state.durable(), "soft changes leave alone what is written: {:#?}", self.state);
         self.check_tasks(before, tasks);
         check_list_row(&self.state);
+        if let Some(core) = self.rows.get(&RowKey::Core) {
+            let is_open = decoded.status() == WorkflowExecutionStatus::Running;
+            assert_eq!(RowKey::begins_a_read(&RowKey::Core.to_bytes(), core), is_open, "the store can tell open runs");
+        }
         if before.status() != WorkflowExecutionStatus::Running && before.next_event_id() > 1 {
             let events = changes.iter().any(|change| matches!(change, Change::Event(_)));
             assert!(!events, "a closed run stays closed");

@@ -5,6 +5,7 @@
 //! they end, so a key prefix that ends behind an id matches that id only.
 
 use base::Cell;
+use execution::workflow::RowKey;
 use storage::PrefixExtractor;
 
 use crate::run::{RunKey, WorkflowKey};
@@ -115,8 +116,12 @@ pub(crate) fn run_prefix(table: Table, run: &RunKey) -> Vec<u8> {
 /// batch job has, or what is to be done in one cell. A new leader looks for that in every cell, and old files have next to none.
 pub const PREFIXES: PrefixExtractor = PrefixExtractor { name: "executions-2", prefix_of, date_of, is_read_alone };
 
-/// Retention reads a CURRENT row for each run that it removes, and each read of wake-ups a few in every file.
-fn is_read_alone(key: &[u8]) -> bool {
+/// Retention reads a CURRENT row for each run that it removes, and each read of wake-ups a few in every file. A run that is open will
+/// be read again, from every file that has a row of it; most that are closed will not, and stay together for compression.
+fn is_read_alone(key: &[u8], value: &[u8]) -> bool {
+    if split(key, Table::State).is_some() {
+        return prefix_of(key).is_some_and(|run| RowKey::begins_a_read(&key[run.len()..], value));
+    }
     [Table::Current, Table::Timer, Table::Retention].into_iter().any(|table| split(key, table).is_some())
 }
 

@@ -95,11 +95,18 @@ proptest! {
     }
 
     #[test]
-    fn only_what_retention_and_timers_read_gets_small_blocks(run in run()) {
+    fn what_retention_and_timers_read_gets_small_blocks(run in run()) {
         let wake_up = |lane: Lane| timer::key(lane.at(base::Timestamp::ZERO), &run);
         let [timer, removal] = [Lane::Timer, Lane::Retention].map(wake_up);
         let keys = [current::key(&run.workflow), timer, removal, state::prefix(&run), event::key(&run, 1)];
-        prop_assert_eq!(keys.map(|key| (key::PREFIXES.is_read_alone)(&key)), [true, true, true, false, false]);
+        prop_assert_eq!(keys.map(|key| (key::PREFIXES.is_read_alone)(&key, &[])), [true, true, true, false, false]);
+    }
+
+    #[test]
+    fn so_do_receipts(run in run(), id in id()) {
+        let rows = [RowKey::SignalRequest(id.clone()), RowKey::Update(id.clone()), RowKey::RequestId(id), RowKey::Start];
+        let is_alone = |row| (key::PREFIXES.is_read_alone)(state::Keys::of(&run).of_row(&row), &[]);
+        prop_assert_eq!(rows.map(is_alone), [true, true, false, false]);
     }
 
     #[test]

@@ -16,7 +16,7 @@ pub(crate) const PREFIXES: PrefixExtractor = PrefixExtractor {
         _ => key.get(..2),
     },
     date_of: |key| key.last().filter(|byte| **byte % 3 != 0).map(|byte| (*byte).into()),
-    is_read_alone: |key| key.last().is_some_and(|byte| byte % 8 == 0),
+    is_read_alone: |key, _| key.last().is_some_and(|byte| byte % 8 == 0),
 };
 
 /// A store that can be closed and opened again.

@@ -20,7 +20,7 @@ fn key(row: u64) -> Bytes {
 
 /// Without a cache for blocks.
 fn open(disk: &MemoryDisk, fence_cache_bytes: u64) -> LsmKv {
-    let prefixes = PrefixExtractor { is_read_alone: |_| true, ..PrefixExtractor::NONE };
+    let prefixes = PrefixExtractor { is_read_alone: |_, _| true, ..PrefixExtractor::NONE };
     let config = LsmConfig { cache_bytes: 0, fence_cache_bytes, has_thread: false, prefixes, ..LsmConfig::default() };
     LsmKv::open(Arc::new(disk.clone()), config).unwrap()
 }

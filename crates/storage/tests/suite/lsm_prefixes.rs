@@ -12,11 +12,13 @@ const OWNERS: u8 = 10 * FILES;
 const OWNER: PrefixExtractor = PrefixExtractor {
     name: "owner",
     prefix_of: |key| key.get(..2).filter(|prefix| prefix[0] == b'r'),
-    is_read_alone: |key| key.get(2) == Some(&ALONE),
+    is_read_alone: |key, value| key.get(2) == Some(&ALONE) || value.starts_with(OPEN),
     ..PrefixExtractor::NONE
 };
 /// In the third byte of a key.
 const ALONE: u8 = 100;
+/// At the beginning of a value.
+const OPEN: &[u8] = b"is open";
 
 /// Without a cache.
 fn open(disk: &MemoryDisk, prefixes: PrefixExtractor) -> LsmKv {
@@ -98,15 +100,41 @@ fn a_row_that_is_read_alone_brings_few_others_along() {
     let disk = MemoryDisk::new();
     let kv = open(&disk, OWNER);
     let mut random = Random::new(1);
-    let keys = |owner| (0..ROWS).map(move |row| vec![b'r', owner, row]);
+    let keys = |owner| (0..ROWS).map(move |row| vec![b's', owner, row]);
     flush(&kv, |batch| (0..10).flat_map(keys).for_each(|key| batch.put(key, random.bytes(400))));
     let bytes_for = |row| {
         let before = disk.read_bytes();
-        assert!((0..10).all(|owner| kv.get(&[b'r', owner, row]).unwrap().is_some()));
+        assert!((0..10).all(|owner| kv.get(&[b's', owner, row]).unwrap().is_some()));
         (disk.read_bytes() - before) / 10
     };
     assert!(bytes_for(ALONE) < 5 << 10, "{}", bytes_for(ALONE));
     assert!(bytes_for(ALONE + 20) > 30 << 10, "the others stay together, for compression");
+}
+
+#[test]
+fn but_all_that_follow_it_within_its_prefix() {
+    const ROWS: u8 = 20;
+    let cost = |is_open: fn(u8) -> bool| {
+        let disk = MemoryDisk::new();
+        let kv = open(&disk, OWNER);
+        let mut random = Random::new(1);
+        flush(&kv, |batch| {
+            for (owner, row) in (0..40).flat_map(|owner| (0..ROWS).map(move |row| (owner, row))) {
+                let mark = if row == 0 && is_open(owner) { OPEN } else { b"" };
+                batch.put(vec![b'r', owner, row], [mark, &random.bytes(400)].concat());
+            }
+        });
+        let before = (disk.reads(), disk.read_bytes());
+        for owner in (0..40).step_by(10) {
+            let rows = Scan::range(vec![b'r', owner, 0], vec![b'r', owner, ROWS], usize::from(ROWS));
+            assert_eq!(kv.scan(&rows).unwrap().len(), usize::from(ROWS));
+        }
+        (disk.reads() - before.0, (disk.read_bytes() - before.1) / 4)
+    };
+    for (reads, bytes) in [cost(|_| true), cost(|owner| owner % 10 == 0)] {
+        assert!(reads == 4 && bytes < 9 << 10, "{reads} reads, {bytes} bytes for each");
+    }
+    assert!(cost(|_| false).1 > 30 << 10);
 }
 
 #[test]

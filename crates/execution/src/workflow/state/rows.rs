@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::{DecodeError, Message};
+use temporalio_protos::temporal::api::enums::v1::WorkflowExecutionStatus;
 use temporalio_protos::temporal::api::history::v1::history_event::Attributes;
 
 use crate::activity::Activity;
@@ -104,6 +105,15 @@ impl RowKey {
     /// The first key behind those of all rows of its kind.
     pub(crate) fn behind_kind(&self) -> Vec<u8> {
         vec![self.to_bytes()[0] + 1]
+    }
+
+    /// Of a row as it is stored: whether reads of an open run are likely to begin there. That is its core, and its receipts, which are
+    /// looked up or passed over. Only a hint, and cheap enough for each row of a merge.
+    #[must_use]
+    pub fn begins_a_read(key: &[u8], value: &[u8]) -> bool {
+        /// The status is the first field.
+        const RUNNING: [u8; 2] = [1 << 3, WorkflowExecutionStatus::Running as u8];
+        matches!(key, [SIGNAL_REQUEST | UPDATE, ..]) || key == [CORE] && value.starts_with(&RUNNING)
     }
 
     /// What a client has chosen of it.

@@ -17,8 +17,9 @@ pub struct PrefixExtractor {
     /// Of a key or a prefix, from its bytes alone: a number that is greater for those that come into use later. Any gives
     /// right answers; one like that keeps new keys away from old files.
     pub date_of: fn(&[u8]) -> Option<u64>,
-    /// Whether the row is often read when it is old, with few others or none. It gets a small block; no answer depends on that.
-    pub is_read_alone: fn(&[u8]) -> bool,
+    /// Whether the row with this key and value is often read when it is old, with no others than those of its prefix that follow.
+    /// It gets a small block; no answer depends on that. A deletion has an empty value.
+    pub is_read_alone: fn(&[u8], &[u8]) -> bool,
 }
 
 /// What filters want to know of a key or a prefix.
@@ -31,7 +32,7 @@ pub(super) struct Digest {
 
 impl PrefixExtractor {
     /// No rows belong together, and none has a date.
-    pub const NONE: Self = Self { name: "", prefix_of: |_| None, date_of: |_| None, is_read_alone: |_| false };
+    pub const NONE: Self = Self { name: "", prefix_of: |_| None, date_of: |_| None, is_read_alone: |_, _| false };
 
     pub(super) fn digest(&self, key: &[u8]) -> Digest {
         Digest { hash: xxh3_64(key), date: (self.date_of)(key), is_prefix: false }

@@ -27,7 +27,8 @@ pub(in crate::kv::lsm) struct Writer<'a> {
     from: Box<[u8]>,
     /// Where its last key is.
     last: Range<usize>,
-    is_small: bool,
+    /// And the last one of a row that is read alone.
+    alone: Option<Range<usize>>,
     /// Of rows and of ranges, in the whole file.
     deletions: u64,
     rows: Listed,
@@ -56,7 +57,7 @@ impl<'a> Writer<'a> {
             raw: Vec::new(),
             from: Box::default(),
             last: 0..0,
-            is_small: false,
+            alone: None,
             deletions: 0,
             rows,
             ranges: None,
@@ -85,17 +86,29 @@ impl<'a> Writer<'a> {
                 return self.add_fence(begin);
             }
         };
-        let is_alone = (self.extractor.is_read_alone)(key);
-        let bytes_max = if is_alone || self.is_small { SMALL_BLOCK_BYTES } else { BLOCK_BYTES };
-        if self.raw.is_empty() || self.raw.len() >= bytes_max {
+        let is_alone = (self.extractor.is_read_alone)(key, value.unwrap_or_default());
+        if self.begins_block(key, is_alone) {
             let from = separator(self.last_key(), key).into();
             self.end_block()?;
-            (self.from, self.is_small) = (from, false);
+            (self.from, self.alone) = (from, None);
         }
-        self.is_small |= is_alone;
         self.last = block::push_row(&mut self.raw, key, value);
+        if is_alone {
+            self.alone = Some(self.last.clone());
+        }
         self.deletions += u64::from(value.is_none());
         Ok(())
+    }
+
+    fn begins_block(&self, key: &[u8], is_alone: bool) -> bool {
+        let is_apart = |alone: Range<usize>| {
+            (self.extractor.prefix_of)(&self.raw[alone]).is_none_or(|prefix| !key.starts_with(prefix))
+        };
+        match self.raw.len() {
+            0 | BLOCK_BYTES.. => true,
+            SMALL_BLOCK_BYTES.. => is_alone || self.alone.clone().is_some_and(is_apart),
+            _ => false,
+        }
     }
 
     /// Says where its block begins.
