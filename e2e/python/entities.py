@@ -2,7 +2,7 @@
 
     python3 e2e/python/entities.py BINARY PAIRS LOAD [BEFORE [ROW ...]]
 
-LOAD is `e2e/go/entities`, compiled. Most runs start on a copy of a store that BINARY has filled, so that no workflow is in the cache.
+LOAD is `e2e/go/entities`, compiled. Most runs start on a copy of a store that their build has filled, so that no workflow is in the cache.
 They take turns with the build BEFORE, or else with younger or fewer workflows. The rows at a moderate rate need BEFORE.
 """
 
@@ -102,8 +102,9 @@ def main() -> None:
         row, name, lesser = STORED[title]
         with tempfile.TemporaryDirectory(prefix="perpetuo-entities-") as folder:
             data = fill(binary, load, f"{folder}/ours", row)
-            other = (row, before, data) if before else (lesser, binary, fill(binary, load, f"{folder}/other", lesser))
-            runs = take_turns(int(pairs), partial(on_copy, load, row, binary, data), partial(on_copy, load, *other))
+            their_row, their_build = (row, before) if before else (lesser, binary)
+            theirs = partial(on_copy, load, their_row, their_build, fill(their_build, load, f"{folder}/other", their_row))
+            runs = take_turns(int(pairs), partial(on_copy, load, row, binary, data), theirs)
         tell(runs, title, "before" if before else name, FIGURES | {"MB": lambda report: report["MB"]})
 
 

@@ -3,14 +3,13 @@
     python3 e2e/python/wake_ups.py BINARY [PAIRS [BEFORE [ROW]...]]
 
 A million are spread over an hour, and the clock is put forward to the first (`faketime`). There is no other load. At the same time
-runs a store that lasts just long enough, or a copy of the large one with the build BEFORE.
+runs a store that lasts just long enough, or a large one that the build BEFORE has filled.
 
 removals    workflows are done, and their retention ends
 timers      workflows sleep, and then get a task that nobody takes
 """
 
 import json
-import shutil
 import tempfile
 import time
 import urllib.request
@@ -88,11 +87,8 @@ def main() -> None:
     for row in rows:
         with tempfile.TemporaryDirectory(prefix="perpetuo-wake-ups-") as folder:
             ours, theirs, first = f"{folder}/ours", f"{folder}/theirs", time.time() + 2 * DAY_SECONDS
-            fill(before or binary, ours, row, WORKFLOWS, first)
-            if before:
-                shutil.copytree(ours, theirs)
-            else:
-                fill(binary, theirs, row, (pairs + 3) * PAIR_SECONDS * PER_SECOND, first)
+            fill(binary, ours, row, WORKFLOWS, first)
+            fill(before or binary, theirs, row, WORKFLOWS if before else (pairs + 3) * PAIR_SECONDS * PER_SECOND, first)
             with Node(new_copy(binary), ours) as one, Node(new_copy(before or binary), theirs) as other:
                 runs = watch((one, other), pairs, first)
         tell(runs, row, "before" if before else "small", {name: lambda report, name=name: report[name] for name in FIGURES})
