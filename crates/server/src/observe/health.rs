@@ -15,7 +15,7 @@
 
 use std::fmt::Write as _;
 use std::ops::Range;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -50,9 +50,39 @@ enum Verdict {
 /// What is only wrong if it lasts.
 #[derive(Default)]
 pub(super) struct Progress {
-    /// The oldest write that is not durable, and since when it has been that.
-    last: Mutex<Option<(u64, Instant)>>,
+    log: Mutex<Log>,
     leader: Mutex<Leader>,
+}
+
+impl Progress {
+    /// To be called again and again.
+    pub(super) fn look_at(&self, parts: &Parts) {
+        lock(&self.log).note(parts.wal.unsettled());
+        lock(&self.leader).note(knows_leader(parts));
+    }
+}
+
+/// The oldest write that is not durable, and since when it has been that.
+#[derive(Default)]
+struct Log(Option<(u64, Instant)>);
+
+impl Log {
+    /// With [`storage::Wal::unsettled`].
+    fn note(&mut self, unsettled: Range<u64>) {
+        if unsettled.is_empty() || self.0.is_none_or(|(oldest, _)| oldest != unsettled.start) {
+            self.0 = Some((unsettled.start, Instant::now()));
+        }
+    }
+
+    fn check(&self) -> Check {
+        let still = self.0.map_or(Duration::ZERO, |(_, at)| at.elapsed());
+        let verdict = if still < STUCK_AFTER {
+            Verdict::Good
+        } else {
+            Verdict::Bad(format!("the disk has not answered for {} s", still.as_secs()))
+        };
+        Check { name: "log", verdict }
+    }
 }
 
 /// That of the metadata group.
@@ -64,46 +94,22 @@ enum Leader {
     LackedSince(Instant),
 }
 
-impl Progress {
-    /// To be called again and again.
-    pub(super) fn look_at(&self, parts: &Parts) {
-        self.note(parts.wal.unsettled());
-        self.quorum(knows_leader(parts));
-    }
-
-    /// With [`storage::Wal::unsettled`].
-    fn note(&self, unsettled: Range<u64>) {
-        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
-        if unsettled.is_empty() || last.is_none_or(|(oldest, _)| oldest != unsettled.start) {
-            *last = Some((unsettled.start, Instant::now()));
-        }
-    }
-
-    fn check(&self) -> Check {
-        let last = *self.last.lock().unwrap_or_else(PoisonError::into_inner);
-        let still = last.map_or(Duration::ZERO, |(_, at)| at.elapsed());
-        let verdict = if still < STUCK_AFTER {
-            Verdict::Good
-        } else {
-            Verdict::Bad(format!("the disk has not answered for {} s", still.as_secs()))
+impl Leader {
+    fn note(&mut self, is_known: bool) {
+        *self = match *self {
+            _ if is_known => Self::Known,
+            Self::Known => Self::LackedSince(Instant::now()),
+            lacked @ (Self::NeverKnown | Self::LackedSince(_)) => lacked,
         };
-        Check { name: "log", verdict }
     }
 
-    /// Notes whether a leader is known now, and says what follows from that.
-    fn quorum(&self, knows_leader: bool) -> Check {
-        let mut leader = self.leader.lock().unwrap_or_else(PoisonError::into_inner);
-        *leader = match *leader {
-            _ if knows_leader => Leader::Known,
-            Leader::Known => Leader::LackedSince(Instant::now()),
-            lacked @ (Leader::NeverKnown | Leader::LackedSince(_)) => lacked,
-        };
-        let verdict = match *leader {
-            Leader::Known => Verdict::Good,
-            Leader::LackedSince(since) if since.elapsed() < LEADERLESS_AFTER => {
+    fn check(self) -> Check {
+        let verdict = match self {
+            Self::Known => Verdict::Good,
+            Self::LackedSince(since) if since.elapsed() < LEADERLESS_AFTER => {
                 Verdict::Noted("the metadata group elects a leader".to_owned())
             }
-            Leader::NeverKnown | Leader::LackedSince(_) => {
+            Self::NeverKnown | Self::LackedSince(_) => {
                 Verdict::Bad("no leader of the metadata group is known".to_owned())
             }
         };
@@ -111,9 +117,13 @@ impl Progress {
     }
 }
 
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
 /// The answer itself says that tasks run.
 pub(super) fn live(progress: &Progress) -> Vec<Check> {
-    vec![progress.check()]
+    vec![lock(&progress.log).check()]
 }
 
 pub(super) fn starting() -> Vec<Check> {
@@ -125,6 +135,8 @@ pub(super) fn ready(parts: &Parts, phase: Phase, progress: &Progress) -> Vec<Che
         let verdict = problem.map_or(Verdict::Good, |problem| Verdict::Bad(problem.to_owned()));
         Check { name, verdict }
     };
+    // A node that has just got its leader is ready before the next look.
+    lock(&progress.leader).note(knows_leader(parts));
     let knows_cluster = !parts.node.namespaces().is_empty();
     let disk = parts.node.disk_shortage().map_or(Verdict::Good, |shortage| {
         Verdict::Noted(format!("{} bytes are free in {}", shortage.free_bytes, shortage.place))
@@ -137,8 +149,8 @@ pub(super) fn ready(parts: &Parts, phase: Phase, progress: &Progress) -> Vec<Che
     vec![
         check("phase", (phase != Phase::Serving).then_some(phase.name())),
         check("metadata", (!knows_cluster).then_some("nothing is known of the cluster yet")),
-        progress.quorum(knows_leader(parts)),
-        progress.check(),
+        lock(&progress.leader).check(),
+        lock(&progress.log).check(),
         Check { name: "stall", verdict: stall },
         Check { name: "disk", verdict: disk },
     ]
@@ -183,24 +195,27 @@ mod tests {
         let progress = Progress::default();
         let is_good = |progress: &Progress| is_good(&live(progress));
         assert!(is_good(&progress), "nothing is known yet");
-        progress.note(1..1);
+        lock(&progress.log).note(1..1);
         tokio::time::advance(STUCK_AFTER * 10).await;
-        progress.note(1..1);
+        lock(&progress.log).note(1..1);
         assert!(is_good(&progress), "nothing had to be written");
         tokio::time::advance(STUCK_AFTER - Duration::from_secs(1)).await;
-        progress.note(1..5);
+        lock(&progress.log).note(1..5);
         assert!(is_good(&progress));
         tokio::time::advance(Duration::from_secs(1)).await;
-        progress.note(1..5);
+        lock(&progress.log).note(1..5);
         assert!(!is_good(&progress));
-        progress.note(2..5);
+        lock(&progress.log).note(2..5);
         assert!(is_good(&progress));
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_leader_has_to_lack_for_a_while() {
-        let progress = Progress::default();
-        let is_ready = |knows_leader| is_good(&[progress.quorum(knows_leader)]);
+        let mut leader = Leader::default();
+        let mut is_ready = |is_known| {
+            leader.note(is_known);
+            is_good(&[leader.check()])
+        };
         assert!(!is_ready(false), "there never was one");
         for _ in 0..2 {
             assert!(is_ready(true));
