@@ -61,6 +61,8 @@ moments! {
     RequestRepeated,
     /// A run that was read without its receipts was asked for one.
     ReceiptLookedUp,
+    /// A row of a run was looked up because its core names it.
+    InventoryFollowed,
     /// A wake-up that had come too early waited for a proposal to go with.
     WakeUpPutOff,
     /// What one run wanted of another one was asked for again, though it was done.

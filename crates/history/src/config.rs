@@ -38,6 +38,8 @@ pub struct Config {
     pub cache_history_bytes_max: usize,
     /// Rows of a run's state that are read before it is asked whether its receipts can stay unread.
     pub load_first_rows: usize,
+    /// From so many events on the core row of a run names its other rows.
+    pub inventory_events_min: i64,
     /// How far ahead wake-ups are read into memory.
     pub timer_window: Duration,
     /// Of the node: timers in memory, and as many ends of retention times; the window shrinks when there are more.
@@ -115,6 +117,8 @@ impl Default for Config {
             cache_history_bytes_max: 64 << 10,
             // All of nearly any run that lives for a short time.
             load_first_rows: 16,
+            // It makes each step larger, and shorter runs are seldom in many files.
+            inventory_events_min: 100,
             timer_window: Duration::from_secs(60),
             timers_max: 400_000,
             timers_per_turn_max: 128,

@@ -82,8 +82,23 @@ pub struct Scan {
     pub bytes_max: usize,
     /// Values come back empty, and large ones are not read.
     pub keys_only: bool,
-    /// Rows may be left out that were written before a row or a deletion in the range. Older files are not read then.
-    pub newest_only: bool,
+    pub depth: Depth,
+}
+
+/// Which rows a scan may leave out, so that it need not read every file that has some. An engine may give more.
+#[derive(Clone, Copy, Debug)]
+pub enum Depth {
+    All,
+    /// The store goes back in time until the first row that it has found passes this test of key and value. What was written before
+    /// that row may be left out. A deletion counts as a row; its value is empty, and so may be a large one.
+    Until(fn(&[u8], &[u8]) -> bool),
+    /// Any row may be left out but that at the start, if there is one. Only for rows that never change, and are deleted only by ranges.
+    OfStart,
+}
+
+impl Depth {
+    /// For who wants what was written last, and can tell whether that is all.
+    pub const NEWEST: Self = Self::Until(|_, _| true);
 }
 
 impl Scan {
@@ -105,7 +120,7 @@ impl Scan {
     /// The keys within any bounds, ascending.
     #[must_use]
     pub fn between(start: Bound<Bytes>, end: Bound<Bytes>, limit: usize) -> Self {
-        Self { start, end, reverse: false, limit, bytes_max: usize::MAX, keys_only: false, newest_only: false }
+        Self { start, end, reverse: false, limit, bytes_max: usize::MAX, keys_only: false, depth: Depth::All }
     }
 
     /// Pages that hold few pairs when these are large.
@@ -122,10 +137,10 @@ impl Scan {
         self
     }
 
-    /// For who wants what was written last, and can tell whether that is all.
+    /// For who can tell whether rows are missing.
     #[must_use]
-    pub fn newest_only(mut self) -> Self {
-        self.newest_only = true;
+    pub fn to_depth(mut self, depth: Depth) -> Self {
+        self.depth = depth;
         self
     }
 

@@ -13,7 +13,7 @@ mod wal;
 
 pub use disk::{Disk, DiskFile, MemoryDisk, OpenMode, RealDisk, blocking};
 pub use kv::{
-    Ahead, Batch, Engine, KEY_BYTES_MAX, Kv, KvError, KvSnapshot, LsmConfig, LsmKv, MemoryKv, Op, Pairs,
+    Ahead, Batch, Depth, Engine, KEY_BYTES_MAX, Kv, KvError, KvSnapshot, LsmConfig, LsmKv, MemoryKv, Op, Pairs,
     PrefixExtractor, Scan, WatchedKv, behind_prefix, open_kv,
 };
 pub use pair::{PairError, StoreId, checkpoint_pair, open_pair};

@@ -8,6 +8,7 @@ pub(crate) mod errand;
 pub(crate) mod task;
 
 pub(crate) mod apply;
+pub(crate) mod inventory;
 pub(crate) mod rows;
 
 pub(crate) mod activities;

@@ -108,6 +108,11 @@ impl World {
             }
         }
         assert!(**state == self.state, "a decision tells the fold of its changes: {state:#?} {:#?}", self.state);
+        let adds_a_row = rows.iter().any(|key| !self.rows.contains_key(key) && self.state.encode_row(key).is_some());
+        assert!(
+            !adds_a_row || rows.contains(&RowKey::Core),
+            "a version that knows no inventories drops one that would lack a row"
+        );
         for key in rows.iter().cloned() {
             match self.state.encode_row(&key) {
                 Some(bytes) => self.rows.insert(key, bytes),
@@ -183,7 +188,18 @@ impl World {
                 rows.pop();
             }
         }
-        State::decode(&rows).expect("what was encoded can be decoded")
+        let lean = State::decode(&rows).expect("what was encoded can be decoded");
+        let core = self.lean.encode_core(Some(&self.rows));
+        if let Some(inventory) = State::inventory(&core) {
+            assert_eq!(
+                RowKey::begins_a_read(&RowKey::Core.to_bytes(), &core),
+                lean.status() == WorkflowExecutionStatus::Running
+            );
+            let named = inventory.into_iter().map(|key| (key.clone(), self.rows[&key].clone()));
+            let rows: Vec<_> = [(RowKey::Core, core)].into_iter().chain(named).collect();
+            assert!(State::decode(&rows).as_ref() == Ok(&lean), "an inventory names all but receipts");
+        }
+        lean
     }
 }
 

@@ -103,9 +103,9 @@ impl Entry {
         }
     }
 
-    /// Whether the row is stored, or will be.
-    pub(super) fn has(&self, row: &RowKey) -> bool {
-        self.row_bytes.contains_key(row)
+    /// Those that are stored, or will be, and their sizes. Receipts that were not read are not among them.
+    pub(super) fn rows(&self) -> &BTreeMap<RowKey, usize> {
+        &self.row_bytes
     }
 
     /// The size of a stored row; none: it is deleted.

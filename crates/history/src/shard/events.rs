@@ -2,13 +2,16 @@
 //!
 //! Batches may have megabytes, and a shard stands still while it reads. So each scan is bounded by the events and by the
 //! bytes that are still wanted.
+//!
+//! A long history is in many files, and a page in one or two. Batches never change and follow each other without a gap: so a scan is
+//! of one layer of the store, as far as that goes, and the next one goes on from there.
 
 use std::ops::Range;
 
 use bytes::Bytes;
 use execution::workflow::State;
 use prost::Message;
-use storage::Scan;
+use storage::{Depth, Scan};
 use temporalio_protos::temporal::api::history::v1::{History, HistoryEvent};
 
 use super::cache::{Entry, EventBatch};
@@ -18,16 +21,13 @@ use crate::run::RunKey;
 use crate::table::event;
 use crate::wire;
 
-/// Of a task for a sticky queue: so many are read [`Reading::ByBatch`].
-const EVENTS_FEW: i64 = 12;
-
-/// How stored batches are read.
+/// Where the first event that is wanted is likely to be. Either gives the same events.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Reading {
-    /// That costs a block of each file that has any history of the run.
-    AtOnce,
-    /// Each from the newest file that has it.
-    ByBatch,
+pub(super) enum Begin {
+    /// Its batch is looked up by its key.
+    WithBatch,
+    /// Its batch is looked for, from the newest layer on.
+    WithinBatch,
 }
 
 /// Events as encoded histories that can be joined.
@@ -39,24 +39,21 @@ pub(super) struct Page {
 }
 
 impl Leader {
-    /// The events `first <= id < end`, as far as a page goes. Ends between two batches, unless `end` lies within one.
-    pub(super) fn page(&self, run: &RunKey, first: i64, end: i64, events_max: usize) -> Result<Page, Fault> {
-        self.page_by(if end - first == 1 { Reading::ByBatch } else { Reading::AtOnce }, run, first..end, events_max)
-    }
-
-    /// The same for a workflow task.
-    pub(super) fn page_of_task(&self, run: &RunKey, first: i64, end: i64) -> Result<Page, Fault> {
-        let reading = if first > 1 && end - first <= EVENTS_FEW { Reading::ByBatch } else { Reading::AtOnce };
-        self.page_by(reading, run, first..end, self.context.config.history_page_events_max)
-    }
-
-    fn page_by(&self, reading: Reading, run: &RunKey, events: Range<i64>, events_max: usize) -> Result<Page, Fault> {
+    /// As far as a page goes. Ends between two batches, unless the events end within one.
+    pub(super) fn page(
+        &self,
+        run: &RunKey,
+        events: Range<i64>,
+        begin: Begin,
+        events_max: usize,
+    ) -> Result<Page, Fault> {
         let Range { start: first, end } = events;
         let bytes_max = self.context.config.history_page_bytes_max;
         let enough = end.min(first.saturating_add_unsigned(events_max as u64));
         let (mut page, mut bytes) = (Page { pieces: Vec::new(), next: first }, 0);
         while page.next < enough && bytes < bytes_max {
-            for batch in self.batches_within(reading, run, page.next..enough, bytes_max - bytes)? {
+            let begin = if page.next == first && first > 1 { begin } else { Begin::WithBatch };
+            for batch in self.batches_ahead(run, page.next..enough, begin, bytes_max - bytes)? {
                 if bytes >= bytes_max {
                     break;
                 }
@@ -91,39 +88,37 @@ impl Leader {
     }
 
     pub(super) fn event(&self, run: &RunKey, event_id: i64) -> Result<HistoryEvent, Fault> {
-        let page = self.page(run, event_id, event_id + 1, 1)?;
+        let page = self.page(run, event_id..event_id + 1, Begin::WithinBatch, 1)?;
         let event = page.pieces.first().map(|piece| decode(run, piece)).transpose()?.and_then(|mut one| one.pop());
         event.ok_or_else(|| unreadable(run, "an event is missing"))
     }
 
     /// The first of the batches that have these events, in order: one at least, and no more than a page's bytes need.
     pub(super) fn batches(&self, run: &RunKey, events: Range<i64>) -> Result<Vec<EventBatch>, Fault> {
-        self.batches_within(Reading::AtOnce, run, events, self.context.config.history_page_bytes_max)
+        self.batches_ahead(run, events, Begin::WithBatch, self.context.config.history_page_bytes_max)
     }
 
-    fn batches_within(
+    fn batches_ahead(
         &self,
-        reading: Reading,
         run: &RunKey,
         events: Range<i64>,
+        begin: Begin,
         bytes_max: usize,
     ) -> Result<Vec<EventBatch>, Fault> {
         let (entry, cached_from) = self.recent(run);
         let mut batches = if events.start >= cached_from {
             let from = entry.recent.partition_point(|batch| batch.next <= events.start);
             entry.recent.range(from..).take_while(|batch| batch.first < events.end).cloned().collect()
-        } else if reading == Reading::ByBatch {
+        } else if begin == Begin::WithinBatch {
             Vec::new()
         } else {
-            self.stored(run, rows(run, events.start..events.end.min(cached_from)).up_to_bytes(bytes_max))?
+            let scan = rows(run, events.start..events.end.min(cached_from)).up_to_bytes(bytes_max);
+            self.stored(run, scan.to_depth(Depth::OfStart))?
         };
-        // Most readers of many begin where a batch does.
         if batches.first().is_none_or(|batch| batch.first > events.start) {
             batches.insert(0, self.stored_with(run, events.start)?);
         }
-        if batches.windows(2).any(|pair| pair[0].next != pair[1].first) {
-            return Err(unreadable(run, "history has a gap"));
-        }
+        batches.truncate(1 + batches.windows(2).take_while(|pair| pair[0].next == pair[1].first).count());
         Ok(batches)
     }
 
@@ -134,14 +129,12 @@ impl Leader {
             let to = entry.recent.partition_point(|batch| batch.first < events.end);
             entry.recent.range(..to).rev().take_while(|batch| batch.next > events.start).cloned().collect()
         } else {
-            self.stored(run, rows(run, events.clone()).reversed().up_to_bytes(bytes_max))?
+            self.stored(run, rows(run, events.clone()).reversed().up_to_bytes(bytes_max).to_depth(Depth::NEWEST))?
         };
-        if batches.is_empty() {
-            batches.push(self.stored_with(run, events.end - 1)?);
+        if batches.first().is_none_or(|batch| batch.next < events.end) {
+            batches.insert(0, self.stored_with(run, events.end - 1)?);
         }
-        if batches[0].next < events.end || batches.windows(2).any(|pair| pair[0].first != pair[1].next) {
-            return Err(unreadable(run, "history has a gap"));
-        }
+        batches.truncate(1 + batches.windows(2).take_while(|pair| pair[0].first == pair[1].next).count());
         Ok(batches)
     }
 
@@ -155,7 +148,7 @@ impl Leader {
     fn stored_with(&self, run: &RunKey, event_id: i64) -> Result<EventBatch, Fault> {
         let last = Scan { limit: 1, ..rows(run, 1..event_id + 1).reversed() };
         // Batches are written in their order, so that the newest of them is the last.
-        for scan in [last.clone().newest_only(), last] {
+        for scan in [last.clone().to_depth(Depth::NEWEST), last] {
             if let Some(batch) = self.stored(run, scan)?.pop().filter(|batch| batch.next > event_id) {
                 return Ok(batch);
             }

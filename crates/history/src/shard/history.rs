@@ -21,7 +21,7 @@ use temporalio_protos::temporal::api::workflowservice::v1::{
 };
 
 use super::cache::EventBatch;
-use super::events::Page;
+use super::events::{Begin, Page};
 use super::input::Answer;
 use super::leader::{Fault, Leader};
 use super::readers::Awaited;
@@ -47,7 +47,7 @@ impl Leader {
         let (next, is_running) = self.progress(&run);
         if request.history_event_filter_type() == HistoryEventFilterType::CloseEvent {
             return match (is_running, request.wait_new_event) {
-                (false, _) => self.answer_page(self.page(&run, next - 1, next, 1)?, None),
+                (false, _) => self.answer_page(self.page(&run, next - 1..next, Begin::WithinBatch, 1)?, None),
                 (true, true)
                     if caller.can_bind && request.next_page_token.is_empty() && execution.run_id.is_empty() =>
                 {
@@ -99,7 +99,8 @@ impl Leader {
     ) -> Result<Answer, Fault> {
         let (next, is_running) = self.progress(run);
         let end = view.next_event_id;
-        let mut page = self.page(run, view.first_event_id, end, self.page_events(request.maximum_page_size))?;
+        let events_max = self.page_events(request.maximum_page_size);
+        let mut page = self.page(run, view.first_event_id..end, Begin::WithBatch, events_max)?;
         if page.next < end {
             view.first_event_id = page.next;
             return self.answer_page(page, Some(&view));

@@ -23,6 +23,7 @@ use temporalio_protos::temporal::api::workflowservice::v1::{
 };
 use tokio::sync::oneshot;
 
+use super::events::Begin;
 use super::history::PageToken as _;
 use super::input::{Answer, Attempt, QueryDispatch, QueryOutcome};
 use super::leader::{Fault, Leader};
@@ -128,7 +129,7 @@ impl Leader {
                 ..GetWorkflowExecutionHistoryRequest::default()
             }));
         } else if sticky.is_none() {
-            let page = self.page(run, 1, end, self.context.config.history_page_events_max)?;
+            let page = self.page(run, 1..end, Begin::WithBatch, self.context.config.history_page_events_max)?;
             if page.next < end {
                 task.next_page_token = HistoryPageToken::at(run, page.next, end).encode_to_vec();
             }

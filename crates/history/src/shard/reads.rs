@@ -7,7 +7,7 @@ use api::Error;
 use base::{Planted, Reached};
 use bytes::Bytes;
 use execution::workflow::{Command, Reply, RowKey, State, UpdateStage};
-use storage::Scan;
+use storage::{Depth, Scan};
 
 use super::cache::{Entry, PendingRow};
 use super::draft::{Draft, StepError};
@@ -85,7 +85,7 @@ impl Leader {
     fn state_rows(&self, run: &RunKey) -> Result<Vec<(RowKey, Bytes)>, Fault> {
         let (prefix, first_rows) = (state::prefix(run), self.context.config.load_first_rows);
         let prefix_bytes = prefix.len();
-        let mut scan = Scan::prefix(prefix, first_rows);
+        let mut scan = Scan::prefix(prefix, first_rows).to_depth(Depth::Until(state::has_inventory));
         let mut rows = Vec::new();
         loop {
             let page = self.context.kv.scan(&scan)?;
@@ -94,12 +94,34 @@ impl Leader {
             for (key, value) in page {
                 rows.push((state::row(&key[prefix_bytes..]).ok_or_else(|| unreadable(run, "row key"))?, value));
             }
+            if let [(RowKey::Core, core), ..] = &rows[..]
+                && let Some(inventory) = State::inventory(core)
+            {
+                return self.with_inventory(run, rows, inventory);
+            }
             let Some(last) = last else { return Ok(rows) };
             (scan.start, scan.limit) = match State::behind_receipts(&rows) {
                 Some(behind) => (Bound::Included([&last[..prefix_bytes], &behind].concat().into()), first_rows),
                 None => (Bound::Excluded(last), ROWS_PER_SCAN),
             };
         }
+    }
+
+    /// Adds those that are older than the scan has gone.
+    fn with_inventory(
+        &self,
+        run: &RunKey,
+        mut rows: Vec<(RowKey, Bytes)>,
+        inventory: Vec<RowKey>,
+    ) -> Result<Vec<(RowKey, Bytes)>, Fault> {
+        let mut keys = state::Keys::of(run);
+        for row in inventory {
+            if rows.iter().all(|(found, _)| *found != row) {
+                Reached::InventoryFollowed.note();
+                rows.extend(self.context.kv.get(keys.of_row(&row))?.map(|value| (row, value)));
+            }
+        }
+        Ok(rows)
     }
 
     /// Adds the receipt to a state of the run, if that lacks it. The store has all that were there when the run was read.

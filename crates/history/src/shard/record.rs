@@ -85,18 +85,27 @@ impl Leader {
         rows.sort_unstable();
         rows.dedup();
         let mut keys = state::Keys::of(run);
+        let is_long = state.next_event_id() > self.context.config.inventory_events_min;
+        let mut writes_core = rows.extract_if(.., |row| *row == RowKey::Core).count() > 0;
         self.cache.update(run, |entry| {
             entry.last_seq = self.next_seq;
             for row in rows {
-                let value = state.encode_row(&row);
+                let (value, exists) = (state.encode_row(&row), entry.rows().contains_key(&row));
                 let bytes = value.as_ref().map(Bytes::len);
                 match value {
                     Some(value) => self.building.put(keys.of_row(&row), value),
-                    None if entry.has(&row) => self.building.delete(keys.of_row(&row)),
+                    None if exists => self.building.delete(keys.of_row(&row)),
                     // A row that never was, or is gone, needs no delete.
                     None => continue,
                 }
+                // An inventory that lacks the row would hide it.
+                writes_core |= !exists;
                 entry.size(row, bytes);
+            }
+            if writes_core {
+                let core = state.encode_core(is_long.then_some(entry.rows()));
+                entry.size(RowKey::Core, Some(core.len()));
+                self.building.put(keys.of_row(&RowKey::Core), core);
             }
         });
     }

@@ -105,7 +105,14 @@ impl Leader {
 }
 
 fn check(run: &RunKey, mut state: State, rows: BTreeMap<RowKey, Bytes>) {
-    for (row, value) in &rows {
+    if let Some(inventory) = rows.get(&RowKey::Core).and_then(|core| State::inventory(core)) {
+        let is_named = |row: &RowKey| *row == RowKey::Core || inventory.contains(row);
+        let (named, others): (Vec<_>, Vec<_>) = rows.clone().into_iter().partition(|(row, _)| is_named(row));
+        let lean = State::decode(&named).expect("rows decode");
+        assert!(others.iter().all(|(row, _)| lean.may_lack(row)), "the inventory of {run:?} hides rows");
+    }
+    // That of the core may have an inventory.
+    for (row, value) in rows.iter().filter(|(row, _)| **row != RowKey::Core) {
         state.recall(row, value).expect("receipts decode");
         // Maps have no order in their encoding, so bytes may differ where values do not.
         let length = state.encode_row(row).map(|value| value.len());

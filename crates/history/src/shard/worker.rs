@@ -17,6 +17,7 @@ use temporalio_protos::temporal::api::workflowservice::v1::{
 };
 
 use super::draft::Draft;
+use super::events::Begin;
 use super::history::PageToken as _;
 use super::input::Answer;
 use super::leader::{Fault, Leader};
@@ -155,7 +156,8 @@ impl Leader {
         let WorkflowTaskStarted { mut response, history_first_event_id, history_next_event_id, tail, token } = started;
         response.task_token = self.workflow_task_token(run, &token).encode_to_vec();
         response.queries = self.attach_queries(run);
-        let mut page = self.page_of_task(run, history_first_event_id, history_next_event_id)?;
+        let events_max = self.context.config.history_page_events_max;
+        let mut page = self.page(run, history_first_event_id..history_next_event_id, Begin::WithinBatch, events_max)?;
         if page.next < history_next_event_id {
             let token = HistoryPageToken::at(run, page.next, history_next_event_id);
             let unwritten = tail.into_iter().map(|event| *event).collect();

@@ -117,12 +117,18 @@ pub(crate) fn run_prefix(table: Table, run: &RunKey) -> Vec<u8> {
 pub const PREFIXES: PrefixExtractor = PrefixExtractor { name: "executions-2", prefix_of, date_of, is_read_alone };
 
 /// Retention reads a CURRENT row for each run that it removes, and each read of wake-ups a few in every file. A run that is open will
-/// be read again, from every file that has a row of it; most that are closed will not, and stay together for compression.
+/// be read again, often from every file that has a row of it; most that are closed will not, and stay together for compression.
 fn is_read_alone(key: &[u8], value: &[u8]) -> bool {
-    if split(key, Table::State).is_some() {
-        return prefix_of(key).is_some_and(|run| RowKey::begins_a_read(&key[run.len()..], value));
+    if let Some(row) = row_of_state(key) {
+        return RowKey::begins_a_read(row, value);
     }
     [Table::Current, Table::Timer, Table::Retention].into_iter().any(|table| split(key, table).is_some())
+}
+
+/// What follows the run in a key of the table STATE.
+pub(crate) fn row_of_state(key: &[u8]) -> Option<&[u8]> {
+    split(key, Table::State)?;
+    Some(&key[prefix_of(key)?.len()..])
 }
 
 fn prefix_of(key: &[u8]) -> Option<&[u8]> {

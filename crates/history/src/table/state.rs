@@ -1,9 +1,9 @@
 //! Table STATE: `cell | 2 | ns | workflow id | run id | row key -> row`. The core gives both
 //! the row key and the row.
 
-use execution::workflow::RowKey;
+use execution::workflow::{RowKey, State};
 
-use super::key::{Table, run_prefix};
+use super::key::{Table, row_of_state, run_prefix};
 use crate::run::RunKey;
 
 /// Of all rows of a run.
@@ -33,4 +33,9 @@ impl Keys {
 /// `rest` is what follows the run's prefix.
 pub(crate) fn row(rest: &[u8]) -> Option<RowKey> {
     RowKey::from_bytes(rest)
+}
+
+/// Whether it is a core that names the other rows of its run.
+pub(crate) fn has_inventory(key: &[u8], value: &[u8]) -> bool {
+    State::inventory(value).is_some() && row_of_state(key).and_then(row) == Some(RowKey::Core)
 }

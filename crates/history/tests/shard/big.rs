@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use storage::{Ahead, Batch, Kv, KvError, KvSnapshot, MemoryKv, Op, Pairs, Scan};
+use storage::{Ahead, Batch, Depth, Kv, KvError, KvSnapshot, MemoryKv, Op, Pairs, Scan};
 
 use crate::world::World;
 
@@ -40,6 +40,8 @@ pub(crate) struct Counts {
     pub(crate) is_full: AtomicBool,
     /// Set by a test: the newest layer has only deletions, wherever a scan looks.
     pub(crate) hides_from_newest: AtomicBool,
+    /// Set by a test: scans leave out every third row, where they may. Else the store has one layer.
+    pub(crate) has_many_layers: AtomicBool,
     /// The keys that were read ahead.
     pub(crate) announced: Mutex<BTreeSet<Vec<u8>>>,
     /// By table: reads that did not begin with one of those.
@@ -83,13 +85,21 @@ impl Kv for CountingKv {
     fn scan(&self, scan: &Scan) -> Result<Pairs, KvError> {
         if let std::ops::Bound::Included(key) | std::ops::Bound::Excluded(key) = &scan.start {
             self.note_read(key);
-            let is_deep = key.get(2) == Some(&HISTORY_TABLE) && !scan.newest_only;
+            let is_deep = key.get(2) == Some(&HISTORY_TABLE) && matches!(scan.depth, Depth::All);
             self.counts.deep_event_reads.fetch_add(is_deep.into(), Ordering::Relaxed);
         }
-        if scan.newest_only && self.counts.hides_from_newest.load(Ordering::Relaxed) {
-            return Ok(Vec::new());
+        let mut pairs = self.inner.scan(scan)?;
+        let may_leave_out = match scan.depth {
+            Depth::All => false,
+            Depth::Until(test) if test(&[], &[]) && self.counts.hides_from_newest.load(Ordering::Relaxed) => {
+                return Ok(Vec::new());
+            }
+            Depth::Until(test) => pairs.first().is_some_and(|(key, value)| test(key, value)),
+            Depth::OfStart => true,
+        };
+        if may_leave_out && self.counts.has_many_layers.load(Ordering::Relaxed) {
+            pairs = pairs.into_iter().enumerate().filter(|(at, _)| at % 3 != 1).map(|(_, pair)| pair).collect();
         }
-        let pairs = self.inner.scan(scan)?;
         self.counts.scanned_bytes.fetch_add(pairs.iter().map(|(_, value)| value.len()).sum(), Ordering::Relaxed);
         Ok(pairs)
     }

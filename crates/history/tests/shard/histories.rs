@@ -18,7 +18,7 @@ use crate::world::World;
 type Request = wf::GetWorkflowExecutionHistoryRequest;
 
 /// All pages, with `size` events or more.
-async fn pages(client: &Client, size: i32) -> Vec<Vec<HistoryEvent>> {
+pub(crate) async fn pages(client: &Client, size: i32) -> Vec<Vec<HistoryEvent>> {
     let mut pages = Vec::new();
     let mut token = Vec::new();
     loop {
@@ -33,7 +33,7 @@ async fn pages(client: &Client, size: i32) -> Vec<Vec<HistoryEvent>> {
 }
 
 /// The same from the end.
-async fn pages_back(client: &Client, size: i32) -> Vec<Vec<HistoryEvent>> {
+pub(crate) async fn pages_back(client: &Client, size: i32) -> Vec<Vec<HistoryEvent>> {
     let mut pages = Vec::new();
     let mut token = Vec::new();
     loop {

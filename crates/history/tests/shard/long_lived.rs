@@ -42,7 +42,16 @@ async fn update(client: &Client, id: &str) {
 
 /// Its run has had so many signals, and as many updates, under an earlier leader.
 fn aged(steps: usize) -> World {
-    let world = World::new();
+    age(World::new(), steps)
+}
+
+fn aged_without_inventory(steps: usize) -> World {
+    let mut world = World::new();
+    world.config.inventory_events_min = i64::MAX;
+    age(world, steps)
+}
+
+fn age(world: World, steps: usize) -> World {
     world.live(async |life| {
         idle(&life.client).await;
         for number in 0..steps {
@@ -56,7 +65,7 @@ fn aged(steps: usize) -> World {
 #[test]
 fn a_run_is_read_without_most_of_its_receipts() {
     let read = |steps| {
-        let mut world = aged(steps);
+        let mut world = aged_without_inventory(steps);
         world.config.verify_rows = false;
         world.live(async |life| {
             sleep(SECOND).await;
@@ -74,7 +83,7 @@ fn a_run_is_read_without_most_of_its_receipts() {
 fn one_whose_totals_an_older_version_has_dropped_is_read_whole_and_gets_them_back() {
     /// Fields 24 and 25 of the core, as zeros. The last value of a field counts.
     const NO_TOTALS: [u8; 6] = [0xC0, 1, 0, 0xC8, 1, 0];
-    let mut world = aged(100);
+    let mut world = aged_without_inventory(100);
     (world.config.verify_rows, world.config.history_page_events_max) = (false, 10_000);
     let read = async |life: &Life| {
         let before = world.counts.scanned_bytes.load(Ordering::Relaxed);

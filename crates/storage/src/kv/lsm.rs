@@ -50,7 +50,7 @@ use self::merging::Merging;
 use self::prefetch::prefetch;
 use self::prefix::Digest;
 pub use self::prefix::PrefixExtractor;
-use super::{Ahead, Batch, Kv, KvError, KvSnapshot, Op, Pairs, Scan};
+use super::{Ahead, Batch, Depth, KeyRange, Kv, KvError, KvSnapshot, Op, Pairs, Scan};
 use crate::disk::{Disk, DiskFile, OpenMode, blocking};
 use crate::space::DiskReserve;
 
@@ -388,16 +388,8 @@ impl Version {
     /// page would need more.
     fn scan(&self, newest: Option<&Memtable>, edge: Option<&[u8]>, scan: &Scan) -> Result<Option<Pairs>, KvError> {
         let Some(bounds) = scan.bounds() else { return Ok(Some(Vec::new())) };
-        let way = if scan.reverse { Way::Descending } else { Way::Ascending };
         let page = || {
-            let mut merge = Merge::empty(way);
-            for layer in
-                newest.map(Layer::Memory).map(Ok).into_iter().chain(self.layers(self.prefixes.of_range(bounds)))
-            {
-                if merge.add(layer?, bounds)? && scan.newest_only {
-                    break;
-                }
-            }
+            let mut merge = self.merge(newest, scan, bounds)?;
             let (mut pairs, mut bytes) = (Vec::new(), 0);
             while !scan.is_full(pairs.len(), bytes) && merge.advance()? {
                 let Some((key, value)) = merge.row() else { break };
@@ -419,13 +411,38 @@ impl Version {
         page().map_err(|error: io::Error| failed(&error))
     }
 
-    /// Those that may say anything of keys with the prefix; all without one.
-    fn layers(&self, prefix: Option<Digest>) -> impl Iterator<Item = io::Result<Layer<'_>>> {
+    /// Of the layers that the scan needs.
+    fn merge<'a>(&'a self, newest: Option<&'a Memtable>, scan: &Scan, bounds: KeyRange<'a>) -> io::Result<Merge<'a>> {
+        let prefix = self.prefixes.of_range(bounds);
+        let start = match (scan.depth, bounds.0) {
+            (Depth::OfStart, Bound::Included(start)) if prefix.is_some() && !scan.reverse => Some(start),
+            _ => None,
+        };
+        let is_enough = |(key, value): (&[u8], Value<'_>)| match scan.depth {
+            Depth::All => false,
+            Depth::Until(test) => test(key, if let Value::Bytes(value) = value { value } else { &[] }),
+            Depth::OfStart => Some(key) == start,
+        };
+        let start = start.map(|start| self.prefixes.digest(start));
+        let matters = |file: &SortedFile| match start {
+            Some(start) => Ok(file.may_have(start, prefix)? || file.has_ranges_for(prefix)?),
+            None => file.matters_to(prefix),
+        };
         self.prefetch(prefix.as_slice());
-        let files = self.files.iter().filter_map(move |file| {
-            file.matters_to(prefix).map(|matters| matters.then_some(Layer::File(file))).transpose()
-        });
-        self.sealed.iter().map(|table| Ok(Layer::Memory(table))).chain(files)
+        let tables = newest.into_iter().chain(self.sealed.iter().map(|table| &**table)).map(Layer::Memory);
+        let mut merge = Merge::empty(if scan.reverse { Way::Descending } else { Way::Ascending }, prefix);
+        for layer in tables.chain(self.files.iter().map(|file| Layer::File(file))) {
+            if let Layer::File(file) = layer
+                && !matters(file)?
+            {
+                continue;
+            }
+            merge.add(layer, bounds)?;
+            if merge.first().is_some_and(is_enough) {
+                break;
+            }
+        }
+        Ok(merge)
     }
 }
 

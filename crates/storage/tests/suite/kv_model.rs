@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
-use storage::{Batch, Engine, Kv, LsmConfig, LsmKv, MemoryDisk, Op, Pairs, Scan};
+use storage::{Batch, Depth, Engine, Kv, LsmConfig, LsmKv, MemoryDisk, Op, Pairs, Scan};
 
 use crate::engines::{ENGINES, PREFIXES, Store};
 
@@ -170,6 +170,10 @@ fn so_do_files_with_rows_of_any_size() {
             for (range, key) in reads {
                 prop_assert!(kv.scan(&range).unwrap() == scan(&model, &range), "{range:?}");
                 prop_assert!(kv.get(&key).unwrap().as_ref() == model.get(&key), "{key:?}");
+                let shallow = kv.scan(&Scan { keys_only: false, ..range }.to_depth(Depth::NEWEST)).unwrap();
+                prop_assert!(shallow.iter().all(|(key, value)| model.get(key) == Some(value)), "{key:?}");
+                let from = kv.scan(&Scan::prefix(key.clone(), 3).to_depth(Depth::OfStart)).unwrap();
+                prop_assert!(from.first().filter(|row| row.0 == key).map(|row| &row.1) == model.get(&key), "{key:?}");
             }
         }
         Ok(())

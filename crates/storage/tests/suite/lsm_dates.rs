@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use storage::{Ahead, Batch, Disk, Kv, KvError, LsmConfig, LsmKv, MemoryDisk, OpenMode, PrefixExtractor, Scan};
+use storage::{Ahead, Batch, Depth, Disk, Kv, KvError, LsmConfig, LsmKv, MemoryDisk, OpenMode, PrefixExtractor, Scan};
 
 /// As the recorded files have them.
 const PREFIXES: PrefixExtractor = PrefixExtractor {
@@ -178,9 +178,13 @@ fn a_filter_that_decays_while_its_file_is_open_is_not_believed() {
 fn recorded(stored: &[u8]) -> MemoryDisk {
     let disk = MemoryDisk::new();
     fill(&open(&disk, PREFIXES), RECORDED);
-    let file = disk.open(&files(&disk)[0], OpenMode::Existing).unwrap();
-    file.set_len(0).and_then(|()| file.write_at(0, stored)).unwrap();
+    overwrite(&disk, 0, stored);
     disk
+}
+
+fn overwrite(disk: &MemoryDisk, file: usize, stored: &[u8]) {
+    let file = disk.open(&files(disk)[file], OpenMode::Existing).unwrap();
+    file.set_len(0).and_then(|()| file.write_at(0, stored)).unwrap();
 }
 
 #[test]
@@ -218,24 +222,100 @@ fn a_file_with_more_hashes_than_a_writer_holds_has_all_its_keys() {
     assert_eq!(disk.list().unwrap().len(), 2, "the file and its manifest");
 }
 
-#[test]
-fn who_wants_only_the_newest_rows_reads_no_older_file() {
+/// Five files, each with the row of its number in the same prefix, and with more.
+fn layered(more: impl Fn(&mut Batch, u8)) -> (MemoryDisk, LsmKv) {
     let disk = MemoryDisk::new();
     let kv = open(&disk, PREFIXES);
-    for row in 0..5 {
-        write(&kv, |batch| batch.put(vec![DATED, 1, row], "value"));
+    for file in 0..5 {
+        write(&kv, |batch| batch.put(vec![DATED, 1, file], "value"));
+        write(&kv, |batch| more(batch, file));
+        // Or a file whose row is written again would be cleaned away.
+        write(&kv, |batch| batch.put(vec![ALONE, file], (0..=255).collect::<Vec<u8>>()));
         kv.checkpoint().unwrap();
     }
-    let last_before = |end: u8, newest_only: bool| {
+    assert_eq!(files(&disk).len(), 5);
+    (disk, kv)
+}
+
+/// The rows of that prefix from one on, and the reads for them.
+fn rows_from(disk: &MemoryDisk, kv: &LsmKv, first: u8, depth: Depth) -> (Vec<u8>, u64) {
+    let before = disk.reads();
+    let page = kv.scan(&Scan::range(vec![DATED, 1, first], vec![DATED, 2], 99).to_depth(depth)).unwrap();
+    (page.iter().map(|(key, _)| key[2]).collect(), disk.reads() - before)
+}
+
+#[test]
+fn who_knows_the_first_row_reads_the_block_of_no_other_file() {
+    let (disk, kv) = layered(|_, _| {});
+    assert_eq!(rows_from(&disk, &kv, 1, Depth::All), (vec![1, 2, 3, 4], 10));
+    // The filters of four, and one block.
+    assert_eq!(rows_from(&disk, &kv, 1, Depth::OfStart), (vec![1], 5));
+    assert_eq!(rows_from(&disk, &kv, 9, Depth::OfStart), (vec![], 5));
+    write(&kv, |batch| batch.delete_range(vec![DATED, 1, 1], vec![DATED, 1, 3]));
+    kv.checkpoint().unwrap();
+    assert!(!rows_from(&disk, &kv, 1, Depth::OfStart).0.contains(&1));
+}
+
+#[test]
+fn only_the_newest_value_of_the_first_row_can_end_a_scan() {
+    const DEPTH: Depth = Depth::Until(|_, value| value == b"enough");
+    let first_is = |values: [&'static str; 5]| {
+        let (disk, kv) = layered(|batch, file| match values[usize::from(file)] {
+            "" => {}
+            value => batch.put(vec![DATED, 1, 0], value),
+        });
+        rows_from(&disk, &kv, 0, DEPTH).0
+    };
+    assert_eq!(first_is(["", "", "enough", "enough", ""]), [0, 3, 4]);
+    assert_eq!(first_is(["", "", "enough", "other", ""]), [0, 1, 2, 3, 4]);
+}
+
+/// As retention leaves them in each file.
+#[test]
+fn ranges_of_other_prefixes_cost_a_read_no_block() {
+    let (disk, kv) = layered(|batch, file| {
+        // Before the prefix, or the fences would tell enough.
+        batch.put(vec![b'a', file, 0], "value");
+        if let Some(before) = file.checked_sub(1) {
+            batch.delete_range(vec![b'a', before, 1], vec![b'a', before, 2]);
+        }
+    });
+    // The filters are held then, so that only blocks are read.
+    drop(kv);
+    let config = LsmConfig { cache_bytes: 0, has_thread: false, prefixes: PREFIXES, ..LsmConfig::default() };
+    let kv = LsmKv::open(Arc::new(disk.clone()), config).unwrap();
+    assert_eq!(rows_from(&disk, &kv, 0, Depth::All), (vec![0, 1, 2, 3, 4], 5));
+    let before = disk.reads();
+    assert!(kv.get(&[DATED, 1, 0]).unwrap().is_some());
+    assert_eq!(disk.reads() - before, 1);
+}
+
+#[test]
+fn ranges_of_a_version_that_did_not_mark_them_hide_all_the_same() {
+    let disk = MemoryDisk::new();
+    let kv = open(&disk, PREFIXES);
+    [RECORDED, 200..220].into_iter().for_each(|dates| fill(&kv, dates));
+    // It has the same rows as the second, and ranges for the date 120.
+    overwrite(&disk, 1, include_bytes!("../../testdata/with-unmarked-ranges.sst"));
+    let kv = open(&disk, PREFIXES);
+    for kind in [DATED, UNDATED] {
+        assert_eq!([118, 120, 122, 200].map(|date| look(&disk, &kv, [kind, date]).0), [true, false, true, true]);
+    }
+}
+
+#[test]
+fn who_wants_only_the_newest_rows_reads_no_older_file() {
+    let (disk, kv) = layered(|_, _| {});
+    let last_before = |end: u8, depth: Depth| {
         let (scan, before) = (Scan::range(vec![DATED, 1], vec![DATED, 1, end], 1).reversed(), disk.reads());
-        let page = kv.scan(&Scan { newest_only, ..scan }).unwrap();
+        let page = kv.scan(&scan.to_depth(depth)).unwrap();
         (page.first().map(|(key, _)| key[2]), disk.reads() - before)
     };
     // Of each file its filter, and a block unless that begins behind the range.
-    assert_eq!([last_before(9, false), last_before(9, true)], [(Some(4), 10), (Some(4), 2)]);
-    assert_eq!(last_before(3, true).0, Some(2));
+    assert_eq!([last_before(9, Depth::All), last_before(9, Depth::NEWEST)], [(Some(4), 10), (Some(4), 2)]);
+    assert_eq!(last_before(3, Depth::NEWEST).0, Some(2));
     write(&kv, |batch| batch.put(vec![DATED, 1, 5], "value"));
-    assert_eq!(last_before(9, true), (Some(5), 0));
+    assert_eq!(last_before(9, Depth::NEWEST), (Some(5), 0));
     write(&kv, |batch| batch.delete_range(vec![DATED, 1], vec![DATED, 2]));
-    assert_eq!(last_before(9, true).0, None);
+    assert_eq!(last_before(9, Depth::NEWEST).0, None);
 }

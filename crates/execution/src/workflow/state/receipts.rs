@@ -46,6 +46,12 @@ impl State {
         may_stay.then(|| last.behind_kind())
     }
 
+    /// What [`State::behind_receipts`] would say of both kinds, as far as there are any.
+    pub(crate) fn may_leave_all_receipts(&self) -> bool {
+        (self.core.signal_request_bytes > 0 || self.signal_requests.is_empty())
+            && (self.update_count() == 0 || self.core.update_receipts > 0 && self.request_ids.is_empty())
+    }
+
     /// Whether it was read without some of its receipts.
     #[must_use]
     pub fn lacks_receipts(&self) -> bool {

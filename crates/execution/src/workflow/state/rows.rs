@@ -12,9 +12,13 @@ use crate::stored;
 use crate::workflow::state::receipts::Unread;
 use crate::workflow::state::{Change, Note, State, activities, held, options, outgoing, size, timers, updates};
 
-/// One stored row of a run's state.
+/// One stored row of a run's state. Receipts are first in its order, which is not that of the keys: an inventory has
+/// all that follow the core, and need not pass over thousands.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum RowKey {
+    SignalRequest(String),
+    /// An update that history tells of, by its id.
+    Update(String),
     /// Small and rewritten by almost every step.
     Core,
     /// Who the run is and its start event: written once.
@@ -31,7 +35,6 @@ pub enum RowKey {
     /// By its started event id.
     Timer(i64),
     Buffered(u64),
-    SignalRequest(String),
     /// A start request that joined.
     RequestId(String),
     /// What changes while a child is pending, by its initiated event id; so are the next three.
@@ -43,8 +46,6 @@ pub enum RowKey {
     Report,
     /// The callbacks that it brought.
     Callbacks(String),
-    /// An update that history tells of, by its id.
-    Update(String),
 }
 
 // First byte of a row's key. Never reused.

@@ -148,6 +148,16 @@ impl SortedFile {
         !self.ranges.is_empty() && self.summary.may_hide(prefix)
     }
 
+    /// The same with a read, if need be. That of a filter is a small part of that of a block.
+    pub(super) fn has_ranges_for(&self, prefix: Option<Digest>) -> io::Result<bool> {
+        Ok(!self.ranges.is_empty() && self.summary.ask_hides(prefix)?)
+    }
+
+    /// Whether it may have a row with the key, which has this prefix. With a read, if need be.
+    pub(super) fn may_have(&self, key: Digest, prefix: Option<Digest>) -> io::Result<bool> {
+        Ok(self.summary.may_hold_row(key, || prefix) && self.summary.ask(key)?)
+    }
+
     /// Of the one block that may have a row with the key.
     fn fence_of(&self, key: &[u8]) -> io::Result<Option<Fence>> {
         let fence = self.rows.of(key)?.map(|at| self.rows.at(at)).transpose()?;
@@ -178,15 +188,14 @@ impl SortedFile {
         prefix: Option<Digest>,
         take: impl FnOnce(Found<'_>) -> T,
     ) -> io::Result<T> {
-        if self.summary.may_hold_row(digest, || prefix)
-            && self.summary.ask(digest)?
+        if self.may_have(digest, prefix)?
             && let Some(fence) = self.fence_of(key)?
             && let block = self.block(&fence, true)?
             && let Some(at) = block.find(key)
         {
             return Ok(take(block.row(at).1.map_or(Found::Deleted, Found::Value)));
         }
-        let is_deleted = self.may_hide(prefix) && self.matters_to(prefix)? && self.span(key)?.is_deleted;
+        let is_deleted = self.has_ranges_for(prefix)? && self.span(key)?.is_deleted;
         Ok(take(if is_deleted { Found::Deleted } else { Found::Nothing }))
     }
 

@@ -7,6 +7,7 @@ use std::ops::Bound;
 use super::file::{FileCursor, LargeValue, SortedFile};
 use super::key::Row;
 use super::memtable::Memtable;
+use super::prefix::Digest;
 use crate::kv::KeyRange;
 
 /// What one layer says of a key.
@@ -70,9 +71,11 @@ pub(super) enum Layer<'a> {
 }
 
 impl<'a> Layer<'a> {
-    fn span(self, key: &[u8]) -> io::Result<Span> {
+    /// For who asks only for keys with the prefix, if there is one.
+    fn span(self, key: &[u8], prefix: Option<Digest>) -> io::Result<Span> {
         match self {
             Self::Memory(table) => Ok(table.span(key)),
+            Self::File(file) if prefix.is_some() && !file.has_ranges_for(prefix)? => Ok(Span::free()),
             Self::File(file) => file.span(key),
         }
     }
@@ -149,6 +152,8 @@ pub(super) struct Merge<'a> {
     /// most often stays where it is: one comparison, however many layers there are.
     order: Vec<usize>,
     way: Way,
+    /// If all keys within its bounds have one.
+    prefix: Option<Digest>,
     key: Vec<u8>,
     at: Option<usize>,
 }
@@ -168,21 +173,26 @@ impl Head<'_> {
 impl<'a> Merge<'a> {
     /// `layers` are the newest first.
     pub(super) fn new(layers: impl IntoIterator<Item = Layer<'a>>, bounds: KeyRange<'a>, way: Way) -> io::Result<Self> {
-        let mut merge = Self::empty(way);
-        layers.into_iter().try_for_each(|layer| merge.add(layer, bounds).map(drop))?;
+        let mut merge = Self::empty(way, None);
+        layers.into_iter().try_for_each(|layer| merge.add(layer, bounds))?;
         Ok(merge)
     }
 
-    pub(super) fn empty(way: Way) -> Self {
-        Self { heads: Vec::new(), order: Vec::new(), way, key: Vec::new(), at: None }
+    pub(super) fn empty(way: Way, prefix: Option<Digest>) -> Self {
+        Self { heads: Vec::new(), order: Vec::new(), way, prefix, key: Vec::new(), at: None }
     }
 
-    /// Before the first [`Merge::advance`]: a layer that is older than the others. Says whether it has a row within the bounds.
-    pub(super) fn add(&mut self, layer: Layer<'a>, bounds: KeyRange<'a>) -> io::Result<bool> {
+    /// Before the first [`Merge::advance`]: a layer that is older than the others.
+    pub(super) fn add(&mut self, layer: Layer<'a>, bounds: KeyRange<'a>) -> io::Result<()> {
         let at = self.heads.len();
         self.heads.push(Head { layer, cursor: layer.rows(bounds, self.way)?, span: None });
         self.line_up(at);
-        Ok(self.heads[at].key().is_some())
+        Ok(())
+    }
+
+    /// Before that, too: the first row of the layers so far, even if a deleted range hides it.
+    pub(super) fn first(&self) -> Option<(&[u8], Value<'_>)> {
+        self.heads[*self.order.last()?].cursor.row()
     }
 
     /// Goes to the next row; false when there is none.
@@ -243,7 +253,7 @@ impl<'a> Merge<'a> {
         for head in newer {
             let span = match &head.span {
                 Some(span) if span.holds(&self.key) => span,
-                _ => head.span.insert(head.layer.span(&self.key)?),
+                _ => head.span.insert(head.layer.span(&self.key, self.prefix)?),
             };
             if span.is_deleted {
                 rest[0].cursor.pass(span)?;

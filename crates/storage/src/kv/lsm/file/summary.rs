@@ -5,10 +5,12 @@
 //! all files, and have a *second* filter, which is small. That lies between the last block and the index:
 //!
 //! ```text
-//! crc32c of the rest u32 | id u64 | 0 u64 | has wide ranges u8 | first date u64 | last date u64 | 48 zeros | second filter
+//! crc32c of the rest u32 | id u64 | 0 u64 | has wide ranges u8 | first date u64 | last date u64 | 1 u8 | 47 zeros | second filter
 //! ```
 //! The id is a hash of the extractor's name. Older versions take it for that of another extractor and go by the main filter
 //! alone, which therefore has all keys. Their files have no dates, all prefixes in the second filter, or nothing there at all.
+//!
+//! The prefix of a deleted range has [one more entry](of_ranges). Files with a 0 for the 1 lack it where the prefix has a date.
 
 use std::io;
 use std::ops::{Bound, Range, RangeInclusive};
@@ -25,7 +27,7 @@ use crate::kv::lsm::section::{Section, ensure};
 const SEED_OF_PREFIXES: u64 = 0;
 const SEED_OF_UNDATED: u64 = 1;
 /// Older versions want whole lines behind their head.
-const PADDING: [u8; LINE_BYTES - 16] = [0; _];
+const PADDING: [u8; LINE_BYTES - 17] = [0; _];
 /// For each entry. The second filter is asked in all files, so that its errors add up; each costs a block.
 const MAIN_BITS: usize = 12;
 const SECOND_BITS: usize = 16;
@@ -43,6 +45,7 @@ enum Second {
     Undated {
         filter: Filter,
         dates: RangeInclusive<u64>,
+        marks_dated_ranges: bool,
     },
     /// Of an older version.
     Prefixes(Filter),
@@ -101,10 +104,27 @@ impl Summary {
     /// Whether a key with this prefix, or without any, may be in a deleted range. It reads nothing.
     pub(super) fn may_hide(&self, prefix: Option<Digest>) -> bool {
         self.has_wide_ranges
-            || prefix.is_some_and(|prefix| match (&self.second, prefix.date) {
-                (Second::Undated { filter, .. }, None) => filter.may_hold(of_ranges(prefix)),
-                _ => self.may_hold(prefix),
-            })
+            || prefix.is_some_and(|prefix| self.may_hold(prefix) && self.may_hold(self.entry_of_ranges(prefix)))
+    }
+
+    /// The same, and more often no: it reads a filter that is not held.
+    pub(super) fn ask_hides(&self, prefix: Option<Digest>) -> io::Result<bool> {
+        match prefix {
+            Some(within) if !self.has_wide_ranges => {
+                Ok(self.may_hide(prefix) && self.ask(self.entry_of_ranges(within))?)
+            }
+            _ => Ok(self.has_wide_ranges),
+        }
+    }
+
+    /// One that this file has if it has a deleted range within the prefix.
+    fn entry_of_ranges(&self, prefix: Digest) -> Digest {
+        match self.second {
+            Second::Undated { marks_dated_ranges, .. } if marks_dated_ranges || prefix.date.is_none() => {
+                of_ranges(prefix)
+            }
+            _ => prefix,
+        }
     }
 
     /// [`Self::may_hold`], and more often no: it reads a filter that is not held.
@@ -137,9 +157,10 @@ impl Second {
         let mut covered = Section::new(&**home.file, behind_crc..bytes.end);
         let (id, _, has_wide_ranges) = (covered.u64()?, covered.u64()?, covered.array()? != [0]);
         let second = if id == id_of(extractor, SEED_OF_UNDATED) {
-            let dates = covered.u64()?..=covered.u64()?;
+            let (dates, marks_dated_ranges) = (covered.u64()?..=covered.u64()?, covered.array()? != [0]);
             covered.take(PADDING.len())?;
-            (Self::Undated { filter: Filter::read(for_second(home), &mut covered)?, dates }, has_wide_ranges)
+            let filter = Filter::read(for_second(home), &mut covered)?;
+            (Self::Undated { filter, dates, marks_dated_ranges }, has_wide_ranges)
         } else if id == id_of(extractor, SEED_OF_PREFIXES) {
             (Self::Prefixes(Filter::read(held(home), &mut covered)?), has_wide_ranges)
         } else {
@@ -154,10 +175,10 @@ fn id_of(extractor: PrefixExtractor, seed: u64) -> u64 {
     xxh3_64_with_seed(extractor.name.as_bytes(), seed)
 }
 
-/// One more entry, for deleted ranges within a prefix without a date. Such a prefix has rows in file after file, and a read of
-/// one of them is not to cost a block of ranges in each. Files depend on the answer.
-fn of_ranges(prefix: Digest) -> u64 {
-    !prefix.hash
+/// One more entry, for deleted ranges within a prefix. A prefix may have rows in file after file, and retention leaves ranges in all
+/// of them: a read is not to cost a block of ranges in each. Files depend on the answer.
+fn of_ranges(prefix: Digest) -> Digest {
+    Digest { hash: !prefix.hash, ..prefix }
 }
 
 fn held(home: Home<'_>) -> Home<'_> {
@@ -208,9 +229,7 @@ impl<'a> SummaryBuilder<'a> {
             self.has_wide_ranges = true;
             return Ok(());
         };
-        if prefix.date.is_none() {
-            self.undated.add(of_ranges(prefix))?;
-        }
+        self.add(of_ranges(prefix))?;
         self.add(prefix)
     }
 
@@ -227,7 +246,7 @@ impl<'a> SummaryBuilder<'a> {
         let Self { extractor, main, undated, dates: (first, last), has_wide_ranges, .. } = self;
         let [id, zero, first_date, last_date] =
             [id_of(extractor, SEED_OF_UNDATED), 0, first, last].map(u64::to_le_bytes);
-        let head = [&id[..], &zero, &[has_wide_ranges.into()], &first_date, &last_date, &PADDING].concat();
+        let head = [&id[..], &zero, &[has_wide_ranges.into()], &first_date, &last_date, &[1], &PADDING].concat();
         let (crc_at, mut crc) = (out.offset(), crc32c::crc32c(&head));
         out.put(&[&[0; size_of::<u32>()], &head[..]].concat())?;
         let filter = undated.write(for_second(home), out.offset(), SECOND_BITS, |piece| {
@@ -235,7 +254,8 @@ impl<'a> SummaryBuilder<'a> {
             out.put(piece)
         })?;
         out.replace(crc_at, &crc.to_le_bytes())?;
-        Ok(SummaryEnd { main, second: Second::Undated { filter, dates: first..=last }, has_wide_ranges })
+        let second = Second::Undated { filter, dates: first..=last, marks_dated_ranges: true };
+        Ok(SummaryEnd { main, second, has_wide_ranges })
     }
 }
 
@@ -270,6 +290,6 @@ mod tests {
     /// With another one, what files on disks have deleted would come back.
     #[test]
     fn the_entry_for_ranges_stays() {
-        assert_eq!(of_ranges(PrefixExtractor::NONE.of_prefix(b"")), 0xD2F9_7FFA_C72C_6B3D);
+        assert_eq!(of_ranges(PrefixExtractor::NONE.of_prefix(b"")).hash, 0xD2F9_7FFA_C72C_6B3D);
     }
 }
