@@ -77,6 +77,12 @@ class Full(DevServer):
     def bench(self, load: list[str]) -> dict:
         return bench(self.binary, self, load)
 
+    def set_retention(self, seconds: float) -> None:
+        """For the workflows that end from now on."""
+        wish = json.dumps({"config": {"workflowExecutionRetentionTtl": f"{seconds:.3f}s"}}).encode()
+        url = f"http://127.0.0.1:{self.http}/api/v1/namespaces/default/update"
+        urllib.request.urlopen(urllib.request.Request(url, wish, {"Content-Type": "application/json"}))
+
     def beside_new(self, title: str, load: list[str], *of_new: list[str]) -> None:
         compare(self.pairs, title, partial(self.bench, load), "new", partial(on_new_node, self.binary, *(of_new or [load]), options=self.options_of_new))
 

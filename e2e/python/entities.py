@@ -55,7 +55,7 @@ STORED = {
 MODERATE = {f"{RATE} a second": 1, f"{RATE} a second, 3 nodes": 3}
 
 
-def drive(load: str, servers: DevServer | Cluster, of: str, workflows: int, steps: int, **flags: int) -> dict:
+def drive(load: str, servers: DevServer | Cluster, of: str, workflows: int, steps: int, **flags: int | str) -> dict:
     flags = {"address": servers.addresses[0], "of": of, "workflows": workflows, "steps": steps, "in_flight": IN_FLIGHT} | flags
     before = exact_cpu_seconds(servers.pids)
     report = json.loads(subprocess.check_output([load, *(f"-{name.replace('_', '-')}={value}" for name, value in flags.items())]))

@@ -9,10 +9,8 @@ removals    workflows are done, and their retention ends
 timers      workflows sleep, and then get a task that nobody takes
 """
 
-import json
 import tempfile
 import time
-import urllib.request
 
 from aging import DAY_SECONDS, Full, clock_put_forward, exactly, tasks_done
 from copies import new_copy
@@ -40,9 +38,7 @@ class Node(Full):
 
 
 def removals(node: Node, count: int, seconds: float) -> None:
-    wish = json.dumps({"config": {"workflowExecutionRetentionTtl": f"{seconds:.3f}s"}}).encode()
-    url = f"http://127.0.0.1:{node.http}/api/v1/namespaces/default/update"
-    urllib.request.urlopen(urllib.request.Request(url, wish, {"Content-Type": "application/json"}))
+    node.set_retention(seconds)
     node.bench([*exactly(count, "activities"), "--verify-max", "0"])
 
 

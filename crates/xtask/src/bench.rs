@@ -34,6 +34,8 @@ pub(crate) enum Part {
     Shapes,
     /// Signals and updates for workflows that have had thousands, and are not in memory.
     Entities,
+    /// Signals and pages for workflows with 49,000 events that are in no cache, beside those with 500.
+    LongHistories,
     /// A million closed workflows, kept and then removed.
     Closed,
     /// The same with 64 shards.
@@ -98,6 +100,7 @@ const GOALS: &[Part] = &[
     Part::Backlog,
     Part::Open,
     Part::Hot,
+    Part::LongHistories,
 ];
 
 pub(crate) fn chosen(named: &[Part], is_all: bool) -> &[Part] {
@@ -161,6 +164,7 @@ fn prepare(part: Part) -> Result<(&'static str, Option<OsString>)> {
         Part::Polls => ("polls.py", None),
         Part::Shapes => ("shapes.py", Some(e2e::go_build("./shapes")?.into())),
         Part::Entities => ("entities.py", Some(e2e::go_build("./entities")?.into())),
+        Part::LongHistories => ("long_histories.py", Some(e2e::go_build("./entities")?.into())),
         Part::Closed => ("aging.py", Some("closed".into())),
         Part::Closed64 => ("aging.py", Some("closed64".into())),
         Part::Memory => ("memory.py", None),

@@ -1,5 +1,6 @@
 // A load of workflows that never end: each waits for a timer, and for signals or updates that come to them in a random order.
-// It prints how long the steps took, and fails if any does. e2e/python/entities.py runs it.
+// Or a page of the history of each is read. It prints how long the steps took, and fails if any does. e2e/python/entities.py and
+// long_histories.py run it.
 package main
 
 import (
@@ -28,7 +29,8 @@ const (
 	namespace = "default"
 	patience  = time.Hour
 	// For the first polls to arrive: a sticky queue without any counts as deserted.
-	headStart = 300 * time.Millisecond
+	headStart  = 300 * time.Millisecond
+	pageEvents = 100
 )
 
 type load struct {
@@ -37,16 +39,21 @@ type load struct {
 	// By workflow id: a token for each start and each signal that the worker is done with.
 	handled map[string]chan struct{}
 	burst   int
+	markers int
 }
 
-var steps = map[string]func(*load, string){"starts": (*load).start, "signals": (*load).signal, "updates": (*load).update}
+var steps = map[string]func(*load, string){
+	"starts": (*load).start, "signals": (*load).signal, "updates": (*load).update, "oldest": (*load).oldestPage, "newest": (*load).newestPage,
+}
 
 func main() {
 	address := flag.String("address", "127.0.0.1:7233", "of the server")
-	kind := flag.String("of", "", "what the steps are: starts, signals or updates")
+	kind := flag.String("of", "", "what the steps are: starts, signals or updates, or to read the oldest or the newest page")
+	name := flag.String("name", "entity", "with which the ids of the workflows begin")
 	workflows := flag.Int("workflows", 1000, "that take turns")
 	count := flag.Int("steps", 1000, "of all workflows")
 	burst := flag.Int("burst", 1, "signals of a step, which then waits until the worker has had them")
+	markers := flag.Int("markers", 0, "that the worker records with each task")
 	inFlight := flag.Int("in-flight", 1, "steps at a time, at most")
 	rate := flag.Int("rate", 0, "steps that begin in a second on average, from which their time counts; 0: as many as can be")
 	flag.Parse()
@@ -57,10 +64,10 @@ func main() {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
 	connection := must(grpc.NewClient(*address, grpc.WithTransportCredentials(insecure.NewCredentials())))
-	l := &load{ctx, workflowservice.NewWorkflowServiceClient(connection), map[string]chan struct{}{}, *burst}
+	l := &load{ctx, workflowservice.NewWorkflowServiceClient(connection), map[string]chan struct{}{}, *burst, *markers}
 	var ids []string
 	for _, number := range rand.Perm(*workflows) {
-		ids = append(ids, fmt.Sprint("entity-", number))
+		ids = append(ids, fmt.Sprint(*name, "-", number))
 		l.handled[ids[len(ids)-1]] = make(chan struct{}, *burst)
 	}
 	for range *inFlight + 1 {
@@ -144,6 +151,24 @@ func (l *load) update(id string) {
 	}))
 	if answer.GetOutcome().GetSuccess() == nil {
 		log.Fatalf("an update of %s has not succeeded: %v", id, answer)
+	}
+}
+
+func (l *load) oldestPage(id string) {
+	events := must(l.server.GetWorkflowExecutionHistory(l.ctx, &workflowservice.GetWorkflowExecutionHistoryRequest{
+		Namespace: namespace, Execution: &common.WorkflowExecution{WorkflowId: id}, MaximumPageSize: pageEvents,
+	})).History.Events
+	if len(events) < pageEvents || events[0].EventId != 1 {
+		log.Fatalf("that is not the oldest page of %s: %v", id, events)
+	}
+}
+
+func (l *load) newestPage(id string) {
+	events := must(l.server.GetWorkflowExecutionHistoryReverse(l.ctx, &workflowservice.GetWorkflowExecutionHistoryReverseRequest{
+		Namespace: namespace, Execution: &common.WorkflowExecution{WorkflowId: id}, MaximumPageSize: pageEvents,
+	})).History.Events
+	if len(events) < pageEvents || events[0].EventId < events[1].EventId {
+		log.Fatalf("that is not the newest page of %s: %v", id, events)
 	}
 }
 

@@ -2,6 +2,7 @@ package main
 
 import (
 	"log"
+	"slices"
 	"time"
 
 	"go.temporal.io/api/command/v1"
@@ -28,6 +29,12 @@ var (
 			StartTimerCommandAttributes: &command.StartTimerCommandAttributes{TimerId: "sleep", StartToFireTimeout: durationpb.New(24 * time.Hour)},
 		},
 	}
+	mark = &command.Command{
+		CommandType: enums.COMMAND_TYPE_RECORD_MARKER,
+		Attributes: &command.Command_RecordMarkerCommandAttributes{
+			RecordMarkerCommandAttributes: &command.RecordMarkerCommandAttributes{MarkerName: "step"},
+		},
+	}
 )
 
 func (l *load) work(queue *taskqueue.TaskQueue) {
@@ -40,9 +47,10 @@ func (l *load) work(queue *taskqueue.TaskQueue) {
 			log.Fatalf("%v has come with its whole history", task.WorkflowExecution)
 		}
 		done := &workflowservice.RespondWorkflowTaskCompletedRequest{Namespace: namespace, TaskToken: task.TaskToken, StickyAttributes: sticky}
+		done.Commands = slices.Repeat([]*command.Command{mark}, l.markers)
 		handled := 0
 		if task.PreviousStartedEventId == 0 {
-			done.Commands, handled = []*command.Command{sleep}, 1
+			done.Commands, handled = append(done.Commands, sleep), 1
 		}
 		for _, event := range task.History.Events {
 			if event.EventId > task.PreviousStartedEventId && event.EventType == enums.EVENT_TYPE_WORKFLOW_EXECUTION_SIGNALED {
