@@ -40,7 +40,7 @@ pub(crate) struct Counts {
     pub(crate) is_full: AtomicBool,
     /// Set by a test: the newest layer has only deletions, wherever a scan looks.
     pub(crate) hides_from_newest: AtomicBool,
-    /// Set by a test: scans leave out every third row, where they may. Else the store has one layer.
+    /// Set by a test: where they may, scans leave out every third batch of history, and all of a state but its core.
     pub(crate) has_many_layers: AtomicBool,
     /// The keys that were read ahead.
     pub(crate) announced: Mutex<BTreeSet<Vec<u8>>>,
@@ -98,7 +98,8 @@ impl Kv for CountingKv {
             Depth::OfStart => true,
         };
         if may_leave_out && self.counts.has_many_layers.load(Ordering::Relaxed) {
-            pairs = pairs.into_iter().enumerate().filter(|(at, _)| at % 3 != 1).map(|(_, pair)| pair).collect();
+            let is_kept = |(at, (key, _)): &(usize, (Bytes, Bytes))| *at == 0 || key[2] == HISTORY_TABLE && at % 3 != 1;
+            pairs = pairs.into_iter().enumerate().filter(is_kept).map(|(_, pair)| pair).collect();
         }
         self.counts.scanned_bytes.fetch_add(pairs.iter().map(|(_, value)| value.len()).sum(), Ordering::Relaxed);
         Ok(pairs)
