@@ -111,11 +111,11 @@ fn check(run: &RunKey, mut state: State, rows: BTreeMap<RowKey, Bytes>) {
         let lean = State::decode(&named).expect("rows decode");
         assert!(others.iter().all(|(row, _)| lean.may_lack(row)), "the inventory of {run:?} hides rows");
     }
-    // That of the core may have an inventory.
-    for (row, value) in rows.iter().filter(|(row, _)| **row != RowKey::Core) {
+    for (row, value) in &rows {
         state.recall(row, value).expect("receipts decode");
         // Maps have no order in their encoding, so bytes may differ where values do not.
-        let length = state.encode_row(row).map(|value| value.len());
+        let inventory = if *row == RowKey::Core { State::inventory_bytes(value) } else { 0 };
+        let length = state.encode_row(row).map(|value| value.len() + inventory);
         assert_eq!(length, Some(value.len()), "row {row:?} of {run:?}");
     }
     let rows: Vec<_> = rows.into_iter().collect();

@@ -36,4 +36,10 @@ impl State {
         let rows = Some(stored::Inventory::decode(core).ok()?.rows).filter(|rows| !rows.is_empty())?;
         rows.iter().map(|row| RowKey::from_bytes(row)).collect()
     }
+
+    /// How much of a core row is its inventory.
+    #[must_use]
+    pub fn inventory_bytes(core: &[u8]) -> usize {
+        stored::Inventory::decode(core).map_or(0, |inventory| inventory.encoded_len())
+    }
 }
