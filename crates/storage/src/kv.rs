@@ -94,11 +94,10 @@ pub enum Depth {
     Until(fn(&[u8], &[u8]) -> bool),
     /// Any row may be left out but that at the start, if there is one. Only for rows that never change, and are deleted only by ranges.
     OfStart,
-}
-
-impl Depth {
-    /// For who wants what was written last, and can tell whether that is all.
-    pub const NEWEST: Self = Self::Until(|_, _| true);
+    /// The store goes back in time until it has found any row or deletion. For who wants what was written last, and can tell whether that is all.
+    Newest,
+    /// What is in memory, and the newest files as far as they have so many bytes together. Any row that is older may be left out.
+    Recent(u64),
 }
 
 impl Scan {

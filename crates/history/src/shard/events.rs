@@ -129,7 +129,7 @@ impl Leader {
             let to = entry.recent.partition_point(|batch| batch.first < events.end);
             entry.recent.range(..to).rev().take_while(|batch| batch.next > events.start).cloned().collect()
         } else {
-            self.stored(run, rows(run, events.clone()).reversed().up_to_bytes(bytes_max).to_depth(Depth::NEWEST))?
+            self.stored(run, rows(run, events.clone()).reversed().up_to_bytes(bytes_max).to_depth(Depth::Newest))?
         };
         if batches.first().is_none_or(|batch| batch.next < events.end) {
             batches.insert(0, self.stored_with(run, events.end - 1)?);
@@ -148,7 +148,7 @@ impl Leader {
     fn stored_with(&self, run: &RunKey, event_id: i64) -> Result<EventBatch, Fault> {
         let last = Scan { limit: 1, ..rows(run, 1..event_id + 1).reversed() };
         // Batches are written in their order, so that the newest of them is the last.
-        for scan in [last.clone().to_depth(Depth::NEWEST), last] {
+        for scan in [last.clone().to_depth(Depth::Newest), last] {
             if let Some(batch) = self.stored(run, scan)?.pop().filter(|batch| batch.next > event_id) {
                 return Ok(batch);
             }

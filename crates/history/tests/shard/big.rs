@@ -34,6 +34,10 @@ pub(crate) struct Counts {
     pub(crate) scanned_bytes: AtomicUsize,
     /// Scans of history that look into all files.
     pub(crate) deep_event_reads: AtomicUsize,
+    /// The same of states.
+    pub(crate) deep_state_reads: AtomicUsize,
+    /// The pending rows that such scans have given.
+    pub(crate) deep_pending_rows: AtomicUsize,
     pub(crate) timer_reads: AtomicUsize,
     pub(crate) pending_reads: AtomicUsize,
     /// Set by a test: the store has no room.
@@ -83,19 +87,21 @@ impl Kv for CountingKv {
     }
 
     fn scan(&self, scan: &Scan) -> Result<Pairs, KvError> {
+        let mut pairs = self.inner.scan(scan)?;
         if let std::ops::Bound::Included(key) | std::ops::Bound::Excluded(key) = &scan.start {
             self.note_read(key);
-            let is_deep = key.get(2) == Some(&HISTORY_TABLE) && matches!(scan.depth, Depth::All);
-            self.counts.deep_event_reads.fetch_add(is_deep.into(), Ordering::Relaxed);
+            match key.get(2).filter(|_| matches!(scan.depth, Depth::All)) {
+                Some(&HISTORY_TABLE) => self.counts.deep_event_reads.fetch_add(1, Ordering::Relaxed),
+                Some(&STATE_TABLE) => self.counts.deep_state_reads.fetch_add(1, Ordering::Relaxed),
+                Some(&PENDING_TABLE) => self.counts.deep_pending_rows.fetch_add(pairs.len(), Ordering::Relaxed),
+                _ => 0,
+            };
         }
-        let mut pairs = self.inner.scan(scan)?;
         let may_leave_out = match scan.depth {
-            Depth::All => false,
-            Depth::Until(test) if test(&[], &[]) && self.counts.hides_from_newest.load(Ordering::Relaxed) => {
-                return Ok(Vec::new());
-            }
+            Depth::All | Depth::Recent(_) => false,
+            Depth::Newest if self.counts.hides_from_newest.load(Ordering::Relaxed) => return Ok(Vec::new()),
             Depth::Until(test) => pairs.first().is_some_and(|(key, value)| test(key, value)),
-            Depth::OfStart => true,
+            Depth::Newest | Depth::OfStart => true,
         };
         if may_leave_out && self.counts.has_many_layers.load(Ordering::Relaxed) {
             let is_kept = |(at, (key, _)): &(usize, (Bytes, Bytes))| *at == 0 || key[2] == HISTORY_TABLE && at % 3 != 1;

@@ -49,8 +49,14 @@ fn only_a_long_run_with_few_rows_has_an_inventory_and_any_is_read_whole() {
             life.client.describe("w").await.unwrap()
         });
         world.counts.has_many_layers.store(true, Ordering::Relaxed);
+        world.config.verify_rows = false;
+        world.counts.deep_state_reads.store(0, Ordering::Relaxed);
         world.live(async |life| {
             assert_eq!(life.client.describe("w").await.unwrap(), described);
+            assert_eq!(world.counts.deep_state_reads.load(Ordering::Relaxed), 0);
+        });
+        world.config.verify_rows = true;
+        world.live(async |life| {
             tokio::time::sleep(2 * HOUR).await;
             assert!(life.client.history("w").await.contains(&EventType::TimerFired));
         });

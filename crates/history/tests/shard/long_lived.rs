@@ -64,8 +64,7 @@ fn age(world: World, steps: usize) -> World {
 
 #[test]
 fn a_run_is_read_without_most_of_its_receipts() {
-    let read = |steps| {
-        let mut world = aged_without_inventory(steps);
+    let read = |mut world: World| {
         world.config.verify_rows = false;
         world.live(async |life| {
             sleep(SECOND).await;
@@ -74,9 +73,11 @@ fn a_run_is_read_without_most_of_its_receipts() {
             world.counts.scanned_bytes.load(Ordering::Relaxed) - before
         })
     };
-    let (young, old) = (read(20), read(200));
-    // Some numbers have a byte more.
-    assert!(young > 0 && old < young + 40, "{young} and {old} bytes");
+    for aged in [aged_without_inventory, aged] {
+        let (young, old) = (read(aged(20)), read(aged(200)));
+        // Some numbers have a byte more.
+        assert!(young > 0 && old < young + 40, "{young} and {old} bytes");
+    }
 }
 
 #[test]

@@ -411,6 +411,14 @@ impl Version {
         page().map_err(|error: io::Error| failed(&error))
     }
 
+    fn files_within(&self, depth: Depth) -> impl Iterator<Item = &SortedFile> {
+        let mut left = if let Depth::Recent(bytes) = depth { bytes } else { u64::MAX };
+        self.files.iter().map_while(move |file| {
+            left = left.checked_sub(file.facts.bytes)?;
+            Some(&**file)
+        })
+    }
+
     /// Of the layers that the scan needs.
     fn merge<'a>(&'a self, newest: Option<&'a Memtable>, scan: &Scan, bounds: KeyRange<'a>) -> io::Result<Merge<'a>> {
         let prefix = self.prefixes.of_range(bounds);
@@ -419,7 +427,8 @@ impl Version {
             _ => None,
         };
         let is_enough = |(key, value): (&[u8], Value<'_>)| match scan.depth {
-            Depth::All => false,
+            Depth::All | Depth::Recent(_) => false,
+            Depth::Newest => true,
             Depth::Until(test) => test(key, if let Value::Bytes(value) = value { value } else { &[] }),
             Depth::OfStart => Some(key) == start,
         };
@@ -431,7 +440,7 @@ impl Version {
         self.prefetch(prefix.as_slice());
         let tables = newest.into_iter().chain(self.sealed.iter().map(|table| &**table)).map(Layer::Memory);
         let mut merge = Merge::empty(if scan.reverse { Way::Descending } else { Way::Ascending }, prefix);
-        for layer in tables.chain(self.files.iter().map(|file| Layer::File(file))) {
+        for layer in tables.chain(self.files_within(scan.depth).map(Layer::File)) {
             if let Layer::File(file) = layer
                 && !matters(file)?
             {

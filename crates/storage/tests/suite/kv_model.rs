@@ -170,8 +170,10 @@ fn so_do_files_with_rows_of_any_size() {
             for (range, key) in reads {
                 prop_assert!(kv.scan(&range).unwrap() == scan(&model, &range), "{range:?}");
                 prop_assert!(kv.get(&key).unwrap().as_ref() == model.get(&key), "{key:?}");
-                let shallow = kv.scan(&Scan { keys_only: false, ..range }.to_depth(Depth::NEWEST)).unwrap();
-                prop_assert!(shallow.iter().all(|(key, value)| model.get(key) == Some(value)), "{key:?}");
+                for depth in [Depth::Newest, Depth::Recent(4 << 10)] {
+                    let shallow = kv.scan(&Scan { keys_only: false, ..range.clone() }.to_depth(depth)).unwrap();
+                    prop_assert!(shallow.iter().all(|(key, value)| model.get(key) == Some(value)), "{key:?}");
+                }
                 let from = kv.scan(&Scan::prefix(key.clone(), 3).to_depth(Depth::OfStart)).unwrap();
                 prop_assert!(from.first().filter(|row| row.0 == key).map(|row| &row.1) == model.get(&key), "{key:?}");
             }

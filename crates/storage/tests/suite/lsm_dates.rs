@@ -312,10 +312,20 @@ fn who_wants_only_the_newest_rows_reads_no_older_file() {
         (page.first().map(|(key, _)| key[2]), disk.reads() - before)
     };
     // Of each file its filter, and a block unless that begins behind the range.
-    assert_eq!([last_before(9, Depth::All), last_before(9, Depth::NEWEST)], [(Some(4), 10), (Some(4), 2)]);
-    assert_eq!(last_before(3, Depth::NEWEST).0, Some(2));
+    assert_eq!([last_before(9, Depth::All), last_before(9, Depth::Newest)], [(Some(4), 10), (Some(4), 2)]);
+    assert_eq!(last_before(3, Depth::Newest).0, Some(2));
     write(&kv, |batch| batch.put(vec![DATED, 1, 5], "value"));
-    assert_eq!(last_before(9, Depth::NEWEST), (Some(5), 0));
+    assert_eq!(last_before(9, Depth::Newest), (Some(5), 0));
     write(&kv, |batch| batch.delete_range(vec![DATED, 1], vec![DATED, 2]));
-    assert_eq!(last_before(9, Depth::NEWEST).0, None);
+    assert_eq!(last_before(9, Depth::Newest).0, None);
+}
+
+#[test]
+fn recent_rows_are_those_in_memory_and_in_the_newest_files_that_fit() {
+    let (disk, kv) = layered(|_, _| {});
+    let two = files(&disk).iter().rev().take(2).map(|name| bytes_of(&disk, name).len() as u64).sum();
+    write(&kv, |batch| batch.put(vec![DATED, 1, 5], "value"));
+    assert_eq!(rows_from(&disk, &kv, 0, Depth::Recent(0)), (vec![5], 0));
+    assert_eq!(rows_from(&disk, &kv, 0, Depth::Recent(two - 1)), (vec![4, 5], 2));
+    assert_eq!(rows_from(&disk, &kv, 0, Depth::Recent(two)), (vec![3, 4, 5], 4));
 }
