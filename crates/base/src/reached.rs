@@ -87,6 +87,8 @@ moments! {
     TasksDemanded,
     /// The rows of a short queue were read from its own cells.
     TasksFetched,
+    /// A queue took its tasks from rows that were being read for another reason.
+    GuestInvited,
     /// A task was found in the rows whose sticky queue nobody polls.
     TaskDiverted,
     /// A shard found out that matching might have forgotten it.

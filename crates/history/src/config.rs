@@ -60,6 +60,8 @@ pub struct Config {
     /// For so long a new leader leaves the workflow tasks that it finds to the workers that may
     /// have got them from the last one.
     pub adoption_window: Duration,
+    /// Of the newest files of the node, in which tasks that were lost are looked for first. More than a checkpoint writes.
+    pub glance_bytes: u64,
     /// So often each node that has tasks of the shard, or holds some back, is asked whether it still knows.
     pub lease_check: Duration,
     /// Of the node: errands to other runs that wait in memory; more are found again by a scan.
@@ -128,6 +130,7 @@ impl Default for Config {
             report_interval: Duration::from_millis(100),
             reports_max: 2048,
             adoption_window: Duration::from_secs(1),
+            glance_bytes: 96 << 20,
             lease_check: Duration::from_secs(1),
             errands_max: 100_000,
             errands_in_flight_max: 64,

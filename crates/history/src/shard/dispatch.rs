@@ -86,6 +86,8 @@ pub(super) struct Dispatch {
     /// Queues that have got room for more of their tasks there. Some may have had them since.
     wanting: Queues,
     refilling: ByQueue<Refilling>,
+    /// The same for those that have come to want more during the pass.
+    guests: ByQueue<Refilling>,
     /// The pass of the search is a fetch, or the last one was.
     is_fetching: bool,
     /// Runs of which a task was left to the rows, since the last time that this was asked.
@@ -115,6 +117,7 @@ impl Dispatch {
             review: None,
             wanting: Queues::default(),
             refilling: ByQueue::default(),
+            guests: ByQueue::default(),
             is_fetching: false,
             left: Vec::new(),
             census: Census::default(),
@@ -250,8 +253,8 @@ impl Dispatch {
         }
         if self.queues.len() > queues_max {
             let is_needed = |queue: &Queue| queue.pause.is_none() || queue.out > 0 || queue.offered.is_some();
-            self.queues
-                .retain(|key, queue| !queue.is_dormant() || is_needed(queue) || self.refilling.contains_key(key));
+            let is_read = |key: &QueueKey| self.refilling.contains_key(key) || self.guests.contains_key(key);
+            self.queues.retain(|key, queue| !queue.is_dormant() || is_needed(queue) || is_read(key));
             self.listed.retain(|key| self.queues.contains_key(key));
             self.census.retain(|key| self.queues.contains_key(key));
             self.review_in(REVIEW_OF_DORMANT);

@@ -172,9 +172,9 @@ impl Leader {
     /// `next_seq` is 1 at the start of the term.
     pub(super) fn new(context: Arc<Context>, term: Term, next_seq: u64) -> Self {
         let config = &context.config;
-        let mut search = Search::new(context.cells);
+        let mut search = Search::new(context.cells, config.glance_bytes);
         if !Planted::ForgetTasks.is_on() {
-            search.want(Aim::All, 0);
+            search.want(Aim::Glance, 0);
         }
         Self {
             term,
@@ -681,7 +681,7 @@ impl Leader {
             Some(slot) => instant(self.next_timer(flood)).min(slot),
             None => instant(self.next_timer(flood).min(self.timers.next_sweep())),
         };
-        let skipped = Some(self.patient_until).filter(|_| self.search.has_skipped_some() && self.search.is_idle());
+        let skipped = Some(self.patient_until).filter(|_| self.search.owes_a_pass());
         let retries = [self.dispatch.next_retry(), self.errands.next_retry(), self.archival.next_retry(), skipped];
         retries.into_iter().flatten().fold(timer, Instant::min)
     }

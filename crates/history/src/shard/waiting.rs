@@ -47,20 +47,25 @@ impl Found {
 impl Leader {
     /// Has PENDING rows read if there is a reason, once those of every task that was committed are there.
     pub(super) fn plan_search(&mut self) {
-        let config = &self.context.config;
-        let aim = if self.dispatch.take_lost() {
-            Some(Aim::All)
-        } else if !self.search.is_idle() {
-            // It may have passed what does not fit now.
-            None
-        } else if self.search.has_skipped_some() && Instant::now() >= self.patient_until {
-            Some(Aim::Skipped)
+        let tasks_max = self.context.config.dispatch_tasks_max;
+        let aim = if self.dispatch.take_lost() || self.search.owes_a_pass() && Instant::now() >= self.patient_until {
+            Some(Aim::Glance)
+        } else if self.search.is_idle() {
+            self.dispatch.take_overflow(tasks_max)
         } else {
-            self.dispatch.take_overflow(config.dispatch_tasks_max)
+            // It may have passed what does not fit now. But it may be long, too.
+            if self.search.is_under_way() {
+                self.dispatch.invite(tasks_max);
+            }
+            None
         };
         if let Some(aim) = aim {
-            self.search.want(aim, self.unapplied.last_index().unwrap_or(0));
+            self.want(aim);
         }
+    }
+
+    fn want(&mut self, aim: Aim) {
+        self.search.want(aim, self.unapplied.last_index().unwrap_or(0));
     }
 
     /// Offers the tasks of runs whose PENDING rows were read.
@@ -75,11 +80,14 @@ impl Leader {
         if self.dispatch.is_busy(tasks_max) {
             return Ok(Remains::Nothing);
         }
-        let rows_max = self.search.rows_max();
+        let (rows_max, is_glance) = (self.search.rows_max(), self.search.is_glancing());
         let Some(rows) = self.search.slice(&*self.context.kv)? else { return Ok(Remains::Nothing) };
-        let remains = if rows.len() == rows_max { Remains::Flood } else { Remains::Cells };
+        let remains = if rows.len() >= rows_max { Remains::Flood } else { Remains::Cells };
         let (mut loaded, piece) = (0, self.toll.begin_piece());
         for (used, (key, value)) in rows.into_iter().enumerate() {
+            if is_glance && pending::lists_tasks(&value) {
+                continue;
+            }
             if !self.dispatch.is_refilling() && self.search.end_refill_at(&key) {
                 return Ok(Remains::Nothing);
             }
@@ -95,7 +103,9 @@ impl Leader {
         if let Some(round) = self.search.advance() {
             self.dispatch.end(round);
         }
-        if self.search.is_idle() {
+        if self.search.is_idle() && is_glance {
+            self.want(Aim::All);
+        } else if self.search.is_idle() {
             self.dispatch.found_all(self.search.has_skipped_some());
         }
         Ok(if self.search.is_under_way() { remains } else { Remains::Nothing })
@@ -128,7 +138,7 @@ impl Leader {
         if !self.load(run)? {
             return Ok(Found::default());
         }
-        self.cache.update(run, |entry| entry.pending.wants_list |= row.is_empty());
+        self.cache.update(run, |entry| entry.pending.wants_list |= !pending::lists_tasks(row));
         let last_seq = self.cache.get(run).map_or(0, |entry| entry.last_seq);
         Ok(Found::of_workflow(self.state(run).tasks(), last_seq))
     }
@@ -140,7 +150,7 @@ impl Leader {
             if matches!(task, Task::Workflow(_)) && Instant::now() < self.patient_until {
                 // The last leader may have handed it out. Who has it answers us, see `held_task`;
                 // a second copy would only disturb.
-                self.search.skip(run.workflow.cell);
+                self.search.skip();
                 self.dispatch.skip_found(run, task, tasks_max);
             } else {
                 self.dispatch.push_found(run, task, tasks_max);

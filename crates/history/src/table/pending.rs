@@ -47,6 +47,11 @@ pub(crate) fn encode(tasks: &[Task]) -> Bytes {
     PendingTasks { tasks }.encode_to_vec().into()
 }
 
+/// Whether the run has waited for so long that it has left the cache, as those of a backlog do.
+pub(crate) fn lists_tasks(value: &[u8]) -> bool {
+    !value.is_empty()
+}
+
 /// None: only the run's state tells.
 pub(crate) fn tasks(value: &[u8]) -> Result<Option<Vec<Task>>, DecodeError> {
     let tasks = PendingTasks::decode(value)?.tasks;

@@ -4,7 +4,7 @@ use std::iter;
 
 use base::{Cell, CellRange};
 use bytes::Bytes;
-use storage::{Ahead, Kv, KvError, Pairs, Scan};
+use storage::{Ahead, Depth, Kv, KvError, Pairs, Scan};
 
 use super::cells::CellSet;
 
@@ -19,6 +19,8 @@ const EMPTY_CELLS_USUAL: usize = 8;
 pub(crate) const CELLS_AHEAD: u16 = 16;
 /// Rows returned by one slice, at most.
 pub(crate) const ROWS_PER_SLICE: usize = 256;
+/// The same of recent rows, most of which their reader passes over.
+const RECENT_ROWS_PER_SLICE: usize = 8 * ROWS_PER_SLICE;
 /// And so many may be, however few of the last one were used.
 const ROWS_PER_SLICE_MIN: usize = 16;
 /// It also ends with the row that brings it to so many bytes: one with a memo may have megabytes.
@@ -97,11 +99,17 @@ pub(crate) struct CellScan {
     start: Option<Bytes>,
     /// Of the next slice. Doubles with each of which nothing is given back.
     rows_max: usize,
+    depth: Depth,
 }
 
 impl CellScan {
     pub(crate) fn new(cells: CellRange) -> Self {
-        Self { walk: CellWalk::new(cells), start: None, rows_max: ROWS_PER_SLICE }
+        Self { walk: CellWalk::new(cells), start: None, rows_max: ROWS_PER_SLICE, depth: Depth::All }
+    }
+
+    /// It may leave out all but what was written with the last `bytes` of files, or since.
+    pub(crate) fn recent(cells: CellRange, bytes: u64) -> Self {
+        Self { rows_max: RECENT_ROWS_PER_SLICE, depth: Depth::Recent(bytes), ..Self::new(cells) }
     }
 
     /// Of those `cells` only some are read.
@@ -129,12 +137,16 @@ impl CellScan {
     /// given back is read again, and else each row would be many times.
     pub(crate) fn give_back(&mut self, key: Bytes, used: usize) {
         self.return_to(key);
-        self.rows_max = (used + used / 4).clamp(ROWS_PER_SLICE_MIN, ROWS_PER_SLICE);
+        self.rows_max = (used + used / 4).clamp(ROWS_PER_SLICE_MIN, self.rows_usual());
     }
 
-    /// With so many rows the next slice is full.
+    fn rows_usual(&self) -> usize {
+        if matches!(self.depth, Depth::Recent(_)) { RECENT_ROWS_PER_SLICE } else { ROWS_PER_SLICE }
+    }
+
+    /// With so many rows the next slice is a whole piece of work.
     pub(crate) fn rows_max(&self) -> usize {
-        self.rows_max
+        self.rows_max.min(ROWS_PER_SLICE)
     }
 
     /// The next rows. `range` gives the keys of a cell: from, and up to but without.
@@ -145,7 +157,8 @@ impl CellScan {
             self.walk.ahead().for_each(|later| kv.read_ahead(Ahead::From(&range(later).0)));
             let ((start, end), limit) = (range(cell), self.rows_max - rows.len());
             let start = Bytes::from(start).max(self.start.take().unwrap_or_default());
-            let page = kv.scan(&Scan::range(start, end, limit).up_to_bytes(BYTES_PER_SLICE - bytes))?;
+            let page =
+                kv.scan(&Scan::range(start, end, limit).up_to_bytes(BYTES_PER_SLICE - bytes).to_depth(self.depth))?;
             bytes += page.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>();
             self.start =
                 page.last().filter(|_| page.len() == limit || bytes >= BYTES_PER_SLICE).map(|(key, _)| behind(key));
@@ -157,7 +170,7 @@ impl CellScan {
             }
             self.walk.leave(had_rows);
         }
-        self.rows_max = (2 * self.rows_max).min(ROWS_PER_SLICE);
+        self.rows_max = (2 * self.rows_max).min(self.rows_usual());
         Ok(rows)
     }
 }

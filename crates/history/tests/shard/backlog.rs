@@ -5,9 +5,11 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use api::internal::TaskKind;
+use futures_util::future::join_all;
 use temporalio_protos::temporal::api::common::v1::Priority;
 use temporalio_protos::temporal::api::enums::v1::EventType;
-use tokio::time::timeout;
+use tokio::task::yield_now;
+use tokio::time::{advance, timeout};
 
 use crate::client::{QUEUE, complete_workflow};
 use crate::world::{Life, World};
@@ -15,6 +17,8 @@ use crate::world::{Life, World};
 /// Of each of the two shards.
 const ROOM: usize = 16;
 const BACKLOG: usize = 400;
+/// A round over so many has hundreds of slices.
+const LONG_BACKLOG: usize = 4000;
 
 fn world() -> World {
     let mut world = World::new();
@@ -232,6 +236,96 @@ fn tasks_of_a_worker_that_is_gone_come_back_once_and_join_the_backlog() {
             let id = complete_one(life).await;
             let events = client.history(&id).await;
             assert!(!events.contains(&EventType::WorkflowTaskTimedOut), "{id} had to wait for its timeout");
+        }
+    });
+}
+
+async fn start_in(life: &Life, queue: &str, number: usize) {
+    let mut request = life.client.start_request(&format!("{queue}-{number}"));
+    request.task_queue.as_mut().unwrap().name = queue.into();
+    life.client.start_with(request).await.unwrap();
+}
+
+/// The queues take turns. Nearly all rows list their tasks.
+fn with_long_backlog(queues: &[&str]) -> World {
+    let mut world = world();
+    (world.config.verify_rows, world.config.cache_cold_runs_max) = (false, 2);
+    world.live(async |life| {
+        life.matching.limit(1);
+        for first in (0..LONG_BACKLOG).step_by(200) {
+            join_all((first..first + 200).map(|number| start_in(life, queues[number % queues.len()], number))).await;
+            life.store().await;
+        }
+    });
+    world
+}
+
+fn rows_of_rounds(world: &World) -> usize {
+    world.counts.deep_pending_rows.load(Ordering::Relaxed)
+}
+
+#[test]
+fn tasks_that_were_under_way_wait_for_no_round_over_a_backlog() {
+    const LIVE: usize = 6;
+    let mut world = with_long_backlog(&[QUEUE]);
+    world.config.adoption_window = Duration::from_secs(1);
+    let admit = |life: &Life| {
+        life.matching.limit(1);
+        life.matching.exempt("live");
+    };
+    let take_all = async |life: &Life| {
+        for _ in 0..LIVE {
+            life.matching.take("live", TaskKind::Workflow.into()).await;
+        }
+        rows_of_rounds(&world)
+    };
+    world.live(async |life| {
+        admit(life);
+        for number in 0..LIVE {
+            start_in(life, "live", number).await;
+        }
+    });
+    let before = rows_of_rounds(&world);
+    world.live(async |life| {
+        admit(life);
+        // No time passes by itself while the shards have work.
+        while rows_of_rounds(&world) == before {
+            yield_now().await;
+        }
+        advance(world.config.adoption_window).await;
+        let rows = take_all(life).await - before;
+        assert!(rows < LONG_BACKLOG / 8, "after {rows} rows");
+        assert_eq!(counted(life).await, LONG_BACKLOG);
+        // The loss of the backlog's task may be found out first, and cost a round of its own.
+        life.matching.lose();
+        let taken = take_all(life).await;
+        counted(life).await;
+        let rows = rows_of_rounds(&world) - taken;
+        assert!(rows > LONG_BACKLOG * 3 / 8, "only {rows} rows before the end of the round");
+    });
+}
+
+#[test]
+fn a_backlog_is_taken_while_a_new_leader_still_counts_it() {
+    let queues = [QUEUE, "a", "b", "c"];
+    let mut world = with_long_backlog(&queues);
+    // Too little for all of them: once they are held they are dormant.
+    world.config.dispatch_tasks_max = queues.len() - 1;
+    let before = rows_of_rounds(&world);
+    world.live(async |life| {
+        life.matching.limit(1);
+        while rows_of_rounds(&world) < before + LONG_BACKLOG / 8 {
+            yield_now().await;
+        }
+        let mut done = BTreeSet::new();
+        while done.len() < 6 * world.config.dispatch_tasks_max {
+            assert!(done.insert(life.matching.take(QUEUE, TaskKind::Workflow.into()).await.run_id));
+        }
+        let rows = rows_of_rounds(&world) - before;
+        assert!(rows < LONG_BACKLOG * 3 / 4, "{rows} rows");
+        // Some were passed before it was a guest.
+        for _ in done.len()..LONG_BACKLOG / queues.len() {
+            assert!(done.insert(life.matching.take(QUEUE, TaskKind::Workflow.into()).await.run_id));
         }
     });
 }

@@ -138,10 +138,14 @@ fn sockets_are_looked_at_after_each_piece_of_a_flood_of_timers_in_any_shard() {
             pieces.push(fired(&world) - before);
         }
         assert!(keys(life).await.iter().all(|key| key[2] != TIMER_TABLE), "the flood is not over");
-        pieces.retain(|piece| *piece > 0);
         assert!(pieces.iter().sum::<usize>() > SLEEPERS / 2, "the flood was not seen");
         assert_eq!(pieces.iter().max(), Some(&2), "the first of each shard does not wait");
-        assert!(pieces.iter().filter(|piece| **piece > 1).count() < 5, "{pieces:?}");
+        // This task is woken now before a shard and now after it, and then sees two pieces and none.
+        let ahead = pieces.iter().scan(0, |ahead: &mut usize, piece| {
+            *ahead = (*ahead + piece).saturating_sub(1);
+            Some(*ahead)
+        });
+        assert!(ahead.max() <= Some(2), "{:?}", &pieces[..SLEEPERS]);
         assert_eq!(began.elapsed(), Duration::ZERO, "an idle node does not wait");
     });
 }

@@ -3,6 +3,8 @@
 //! Rows are not kept by queue. A *refill* reads on until long queues have enough, and finds their tasks in nearly every cell. For
 //! short ones that would be all rows of the shard; they are *fetched* whole, from the cells in which they have some.
 //! See `docs/rfd/0052-fetches.md`.
+//!
+//! A pass may take minutes. A queue that wants more meanwhile is its *guest*: it takes what still comes, and is cut again at the end.
 
 use std::mem;
 use std::sync::Arc;
@@ -30,11 +32,18 @@ impl Refilling {
         let cut = queue.cut.take()?;
         Some(Self { cut: Cut { kept: kept(cut.kept), ..cut }, cells: mem::take(&mut queue.cells) })
     }
+
+    /// Not all of its rows were read.
+    fn break_off(self, queue: &mut Queue) {
+        queue.cut = Some(self.cut.and(queue.cut));
+        queue.cells.insert_all(&self.cells);
+    }
 }
 
 impl Dispatch {
     /// Which PENDING rows must be read, since there is room for what was left to them.
     pub(in crate::shard) fn take_overflow(&mut self, tasks_max: usize) -> Option<Aim> {
+        self.dismiss_guests();
         self.wanting.retain(|key| self.queues.get(key).is_some_and(Queue::wants_more));
         let wants_all = self.review.take_if(|at| Instant::now() >= *at).is_some();
         let has_room = !self.wanting.is_empty() || self.overflowed && self.waiting < tasks_max / 2;
@@ -67,10 +76,9 @@ impl Dispatch {
         Some(cells)
     }
 
-    fn plan_refill(&mut self, tasks_max: usize) {
-        // Those that have run dry were cut when the room was short, and it may not be now.
+    pub(super) fn plan_refill(&mut self, tasks_max: usize) {
         let dry = self.queues.values().filter(|queue| queue.takes_more() && queue.waiting.is_empty()).count();
-        let share = (tasks_max.saturating_sub(self.waiting) / 2 / dry.max(1)).max(1);
+        let share = self.share_of_dry(dry, tasks_max);
         self.queues.retain(|key, queue| {
             let kept_min = if queue.waiting.is_empty() { share } else { 0 };
             if queue.takes_more()
@@ -82,7 +90,40 @@ impl Dispatch {
         });
     }
 
-    /// Whether some queue wants more of its rows.
+    /// For each of so many queues that have run dry: they were cut when the room was short, and it may not be now.
+    fn share_of_dry(&self, dry: usize, tasks_max: usize) -> usize {
+        (tasks_max.saturating_sub(self.waiting) / 2 / dry.max(1)).max(1)
+    }
+
+    /// Those that want more become guests of the pass that is under way. A fetch is short, and has none.
+    pub(in crate::shard) fn invite(&mut self, tasks_max: usize) {
+        if self.is_fetching || self.wanting.is_empty() {
+            return;
+        }
+        let share = self.share_of_dry(self.wanting.len() + self.guests.len(), tasks_max);
+        for key in self.wanting.drain(..) {
+            let Some(queue) = self.queues.get_mut(&key).filter(|queue| queue.wants_more()) else { continue };
+            // It was cut anew while its rows were read.
+            if let Some(before) = self.refilling.swap_remove(&key).or_else(|| self.guests.swap_remove(&key)) {
+                before.break_off(queue);
+            }
+            let kept_min = if queue.waiting.is_empty() { share } else { 0 };
+            self.guests.extend(Refilling::begin(queue, |kept| kept.max(kept_min)).map(|guest| (key, guest)));
+            Reached::GuestInvited.note();
+        }
+    }
+
+    fn dismiss_guests(&mut self) {
+        if self.guests.is_empty() {
+            return;
+        }
+        for (key, guest) in mem::take(&mut self.guests) {
+            guest.break_off(self.queues.entry(Arc::clone(&key)).or_default());
+            self.wanting.insert(key);
+        }
+    }
+
+    /// Whether some queue wants more of its rows that is no guest.
     pub(in crate::shard) fn is_refilling(&self) -> bool {
         !self.refilling.is_empty()
     }
@@ -103,14 +144,14 @@ impl Dispatch {
 
     /// A task of the queue was found. If that makes enough, the rest stays in the rows.
     pub(super) fn end_refill_if_enough(&mut self, key: &Arc<QueueKey>) {
-        if let Some(before) = self.refilling.get(key)
-            && let Some(queue) = self.queues.get_mut(key)
-            && let cut = before.cut.and(queue.cut)
-            && queue.has_enough(cut)
-        {
-            queue.cut = Some(cut);
-            queue.cells.insert_all(&before.cells);
-            self.refilling.swap_remove(key);
+        for readers in [&mut self.refilling, &mut self.guests] {
+            if let Some(before) = readers.get(key)
+                && let Some(queue) = self.queues.get_mut(key)
+                && queue.has_enough(before.cut.and(queue.cut))
+                && let Some(before) = readers.swap_remove(key)
+            {
+                before.break_off(queue);
+            }
         }
     }
 
@@ -124,6 +165,7 @@ impl Dispatch {
 
     /// All rows that were wanted are read: who has not got enough has all there is, or was cut anew.
     pub(in crate::shard) fn found_all(&mut self, has_skipped_some: bool) {
+        self.dismiss_guests();
         let refilled = mem::take(&mut self.refilling).into_keys();
         if has_skipped_some || self.overflowed {
             return;

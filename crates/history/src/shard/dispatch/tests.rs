@@ -278,3 +278,47 @@ fn no_fetch_takes_the_place_of_a_review() {
     dispatch.review_in(Duration::ZERO);
     assert_eq!(dispatch.take_overflow(16), Some(Aim::All));
 }
+
+#[test]
+fn a_guest_keeps_no_refill_going_and_is_fetched_from_all_its_cells_afterwards() {
+    let mut dispatch = Dispatch::new(1);
+    make_dormant(&mut dispatch, "long", 0..12);
+    make_dormant(&mut dispatch, "guest", 20..23);
+    demand(&mut dispatch, "long");
+    assert_eq!(dispatch.take_overflow(16), Some(Aim::Refill));
+    dispatch.begin(Course::FromFirst);
+    demand(&mut dispatch, "guest");
+    dispatch.invite(16);
+    find(&mut dispatch, "guest", [21]);
+    find(&mut dispatch, "long", 0..8);
+    assert_eq!((waiting(&dispatch, "guest"), dispatch.is_refilling()), (vec![21], false));
+    assert_eq!(dispatch.take_overflow(16), Some(Aim::Fetch(cells(20..23))));
+}
+
+#[test]
+fn a_guest_has_not_had_all_its_rows_when_the_pass_has_ended() {
+    let mut dispatch = Dispatch::new(1);
+    make_dormant(&mut dispatch, "q", 0..3);
+    dispatch.begin(Course::FromFirst);
+    find(&mut dispatch, "q", 0..3);
+    demand(&mut dispatch, "q");
+    dispatch.invite(16);
+    dispatch.end(Round::Whole);
+    dispatch.found_all(false);
+    assert_eq!(dispatch.census.tasks(&key(&dispatch, "q")), 3);
+    assert_eq!(dispatch.take_overflow(16), Some(Aim::Fetch(cells(0..3))));
+}
+
+#[test]
+fn a_queue_that_is_cut_anew_in_its_refill_goes_on_as_a_guest_and_forgets_no_cell() {
+    let mut dispatch = Dispatch::new(1);
+    make_dormant(&mut dispatch, "q", 0..3);
+    demand(&mut dispatch, "q");
+    dispatch.plan_refill(16);
+    dispatch.begin(Course::FromFirst);
+    make_dormant(&mut dispatch, "q", [3]);
+    demand(&mut dispatch, "q");
+    dispatch.invite(16);
+    assert!(!dispatch.is_refilling());
+    assert_eq!(dispatch.take_overflow(16), Some(Aim::Fetch(cells(0..4))));
+}

@@ -2,8 +2,11 @@
 //!
 //! A backlog that is too long for the memory is read in pieces, each going on where the last one has ended, round and
 //! round. So a row is read about once however long the backlog is, and none waits for ever behind newer ones.
+//!
+//! Tasks that were under way when they were lost must not wait for such a round. Their rows are recent, and a *glance* finds them
+//! first. See `docs/rfd/0056-glances.md`.
 
-use base::{Cell, CellRange};
+use base::CellRange;
 use bytes::Bytes;
 use storage::{Kv, KvError, Pairs};
 
@@ -14,14 +17,14 @@ use crate::table::scan::{CellScan, cell_of};
 /// Why rows are read.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(in crate::shard) enum Aim {
-    /// Those cells again in which tasks were skipped, since workers might have had them.
-    Skipped,
     /// Until queues that were cut have enough again; all rows at most.
     Refill,
     /// These cells, which have all tasks of some short queues.
     Fetch(CellSet),
     /// All rows.
     All,
+    /// The recent ones that list no tasks, before all are read: some tasks were lost, or skipped.
+    Glance,
 }
 
 /// Where a pass begins.
@@ -46,7 +49,7 @@ pub(in crate::shard) enum Round {
 struct Pass {
     aim: Aim,
     scan: CellScan,
-    /// The scan ends with the last cell.
+    /// The scan is part of a round, and ends with the last cell.
     is_to_end: bool,
     /// The cells before the place where it began.
     rest: Option<CellScan>,
@@ -54,25 +57,36 @@ struct Pass {
 
 pub(in crate::shard) struct Search {
     cells: CellRange,
+    /// Of the newest files, into which a glance looks.
+    glance_bytes: u64,
     pass: Option<Pass>,
     /// Begins once the log is applied up to this index.
     wanted: Option<(Aim, u64)>,
     /// Where the last refill has ended.
     cursor: Option<Bytes>,
-    /// The last cell in which a task was skipped.
-    skipped: Option<Cell>,
+    /// Tasks were left in the rows, since workers might have had them.
+    has_skipped_some: bool,
     /// Since the first cell each piece has begun where the one before had ended.
     is_unbroken: bool,
 }
 
 impl Search {
-    pub(in crate::shard) fn new(cells: CellRange) -> Self {
-        Self { cells, pass: None, wanted: None, cursor: None, skipped: None, is_unbroken: false }
+    pub(in crate::shard) fn new(cells: CellRange, glance_bytes: u64) -> Self {
+        Self {
+            cells,
+            glance_bytes,
+            pass: None,
+            wanted: None,
+            cursor: None,
+            has_skipped_some: false,
+            is_unbroken: false,
+        }
     }
 
+    /// Only a glance may take the place of what is wanted or under way: all rows are read after it.
     pub(in crate::shard) fn want(&mut self, aim: Aim, index: u64) {
-        // It takes the place of what is wanted or under way, and has to do that too.
-        self.wanted = Some((if self.is_idle() { aim } else { Aim::All }, index));
+        debug_assert!(self.is_idle() || aim == Aim::Glance);
+        self.wanted = Some((aim, index));
     }
 
     pub(in crate::shard) fn is_idle(&self) -> bool {
@@ -88,34 +102,40 @@ impl Search {
         self.pass.is_some()
     }
 
-    pub(in crate::shard) fn has_skipped_some(&self) -> bool {
-        self.skipped.is_some()
+    pub(super) fn is_glancing(&self) -> bool {
+        self.pass.as_ref().is_some_and(|pass| pass.aim == Aim::Glance)
     }
 
-    pub(super) fn skip(&mut self, cell: Cell) {
-        self.skipped = self.skipped.max(Some(cell));
+    pub(super) fn has_skipped_some(&self) -> bool {
+        self.has_skipped_some
+    }
+
+    /// Tasks were skipped, and no pass is wanted yet that would find them.
+    pub(in crate::shard) fn owes_a_pass(&self) -> bool {
+        self.has_skipped_some && self.wanted.is_none()
+    }
+
+    pub(super) fn skip(&mut self) {
+        self.has_skipped_some = true;
     }
 
     /// Begins what is wanted.
     pub(super) fn begin(&mut self) -> Option<Course> {
         let (aim, _) = self.wanted.take()?;
-        let up_to = |last: u16| CellScan::new(CellRange { start: self.cells.start, end: last + 1 });
-        let (mut scan, mut is_to_end, mut rest) = (CellScan::new(self.cells), true, None);
-        let mut course = Course::FromFirst;
-        match (&aim, self.skipped, &self.cursor) {
-            (Aim::Skipped, Some(last), _) => (scan, is_to_end) = (up_to(last.index()), false),
-            (Aim::Refill, _, Some(cursor)) => {
+        let (mut scan, mut rest, mut course) = (CellScan::new(self.cells), None, Course::FromFirst);
+        match (&aim, &self.cursor) {
+            (Aim::Glance, _) => scan = CellScan::recent(self.cells, self.glance_bytes),
+            (Aim::Refill, Some(cursor)) => {
                 scan.return_to(cursor.clone());
-                (rest, course) = (Some(up_to(cell_of(cursor))), Course::Onward);
+                let before = CellRange { end: cell_of(cursor) + 1, ..self.cells };
+                (rest, course) = (Some(CellScan::new(before)), Course::Onward);
             }
-            (Aim::Fetch(cells), ..) => (scan, course) = (CellScan::among(self.cells, cells.clone()), Course::Aside),
-            _ => {}
+            (Aim::Fetch(cells), _) => (scan, course) = (CellScan::among(self.cells, cells.clone()), Course::Aside),
+            (Aim::Refill | Aim::All, _) => {}
         }
-        if matches!(aim, Aim::Skipped | Aim::All) {
-            self.skipped = None;
-        }
+        self.has_skipped_some &= aim != Aim::Glance;
         self.is_unbroken |= course == Course::FromFirst;
-        self.pass = Some(Pass { aim, scan, is_to_end, rest });
+        self.pass = Some(Pass { is_to_end: aim != Aim::Glance, aim, scan, rest });
         Some(course)
     }
 
@@ -124,7 +144,7 @@ impl Search {
         self.pass.as_mut().map(|pass| pass.scan.slice(kv, pending::range)).transpose()
     }
 
-    /// With so many rows the next slice is full.
+    /// With so many rows the next slice is a whole piece of work.
     pub(super) fn rows_max(&self) -> usize {
         self.pass.as_ref().map_or(0, |pass| pass.scan.rows_max())
     }
@@ -160,19 +180,20 @@ impl Search {
 
 #[cfg(test)]
 mod tests {
+    use base::Cell;
     use storage::MemoryKv;
 
     use super::*;
 
     #[test]
     fn a_fetch_ends_no_round_and_forgets_nothing_that_was_skipped() {
-        let (mut search, kv) = (Search::new(CellRange { start: 0, end: 4 }), MemoryKv::new());
+        let (mut search, kv) = (Search::new(CellRange { start: 0, end: 4 }, 0), MemoryKv::new());
         let begin = |search: &mut Search, aim| {
             search.want(aim, 0);
             search.begin()
         };
         assert_eq!(begin(&mut search, Aim::Refill), Some(Course::FromFirst));
-        search.skip(Cell::new(1).unwrap());
+        search.skip();
         assert!(search.end_refill_at(&pending::range(Cell::new(2).unwrap()).0.into()));
         assert_eq!(begin(&mut search, Aim::Fetch([3].into_iter().collect())), Some(Course::Aside));
         search.slice(&kv).unwrap();
@@ -180,5 +201,17 @@ mod tests {
         assert_eq!(begin(&mut search, Aim::Refill), Some(Course::Onward));
         search.slice(&kv).unwrap();
         assert_eq!(search.advance(), Some(Round::Whole));
+    }
+
+    #[test]
+    fn a_glance_finds_what_was_skipped_and_is_no_round() {
+        let (mut search, kv) = (Search::new(CellRange { start: 0, end: 4 }, 0), MemoryKv::new());
+        search.skip();
+        assert!(search.owes_a_pass());
+        search.want(Aim::Glance, 0);
+        assert!(!search.owes_a_pass(), "or it would wait for ever later entries");
+        search.begin();
+        search.slice(&kv).unwrap();
+        assert_eq!((search.is_glancing(), search.advance(), search.owes_a_pass()), (true, Some(Round::Partial), false));
     }
 }
