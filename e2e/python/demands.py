@@ -6,14 +6,12 @@ Each run starts on a copy of the store. Then the workers of further queues come 
 At last tasks are taken from the thousand in turns. It takes turns with the build BEFORE, or else with a node that has a quarter of the million.
 """
 
-import os
-import shutil
 import tempfile
 import time
 from functools import partial
 
 from aging import NAME, exactly
-from copies import new_copy
+from copies import copy_of, new_copy
 from loads import bench
 from processes import exact_cpu_seconds, peak_bytes, settle
 from queues import OPTIONS, fill
@@ -52,16 +50,13 @@ def take(binary: str, node: DevServer, tasks: int, loads: list[list[str]]) -> di
 
 
 def run(binary: str, server: str, data: str) -> dict[str, dict]:
-    with tempfile.TemporaryDirectory(prefix="perpetuo-demands-") as folder:
-        node = DevServer(new_copy(server), data=shutil.copytree(data, f"{folder}/data"), options=OPTIONS)
-        os.sync()
-        with node:
-            settle(node.pids)
-            rows = {"a start": {"server CPU, s": exact_cpu_seconds(node.pids), "MB at most": peak_bytes(node.process.pid) / 1e6}}
-            for tasks, queues in SHORT.items():
-                rows[f"a queue of {tasks:,}"] = take(binary, node, tasks, [short_load("drain", tasks, number) for number in range(queues)])
-            in_turns = [*exactly(TAKEN_IN_TURNS, "drain", 200), "--queues", str(QUEUES), *NAME]
-            return rows | {f"{TAKEN_IN_TURNS:,} in turns": take(binary, node, TAKEN_IN_TURNS, [in_turns])}
+    with copy_of(data) as copy, DevServer(new_copy(server), data=copy, options=OPTIONS) as node:
+        settle(node.pids)
+        rows = {"a start": {"server CPU, s": exact_cpu_seconds(node.pids), "MB at most": peak_bytes(node.process.pid) / 1e6}}
+        for tasks, queues in SHORT.items():
+            rows[f"a queue of {tasks:,}"] = take(binary, node, tasks, [short_load("drain", tasks, number) for number in range(queues)])
+        in_turns = [*exactly(TAKEN_IN_TURNS, "drain", 200), "--queues", str(QUEUES), *NAME]
+        return rows | {f"{TAKEN_IN_TURNS:,} in turns": take(binary, node, TAKEN_IN_TURNS, [in_turns])}
 
 
 def main() -> None:

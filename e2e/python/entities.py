@@ -7,8 +7,6 @@ They take turns with the build BEFORE, or else with younger or fewer workflows. 
 """
 
 import json
-import os
-import shutil
 import subprocess
 import sys
 import tempfile
@@ -16,7 +14,7 @@ import time
 from dataclasses import dataclass, replace
 from functools import partial
 
-from copies import new_copy
+from copies import copy_of, new_copy
 from loads import let_leaders_spread, new_nodes
 from processes import exact_cpu_seconds, resident_bytes, settle
 from servers import Cluster, DevServer
@@ -73,12 +71,9 @@ def fill(binary: str, load: str, data: str, row: Stored) -> str:
 
 
 def on_copy(load: str, row: Stored, server: str, data: str) -> dict:
-    with tempfile.TemporaryDirectory(prefix="perpetuo-entities-") as folder:
-        node = DevServer(new_copy(server), data=shutil.copytree(data, f"{folder}/data"), options=("--headless", *SHARDS))
-        os.sync()
-        with node:
-            settle(node.pids)
-            return drive(load, node, row.of, row.workflows, row.steps, in_flight=row.in_flight) | {"MB": resident_bytes(node.process.pid) / 1e6}
+    with copy_of(data) as copy, DevServer(new_copy(server), data=copy, options=("--headless", *SHARDS)) as node:
+        settle(node.pids)
+        return drive(load, node, row.of, row.workflows, row.steps, in_flight=row.in_flight) | {"MB": resident_bytes(node.process.pid) / 1e6}
 
 
 def at_moderate_rate(load: str, nodes: int, server: str) -> dict:

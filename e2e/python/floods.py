@@ -12,8 +12,6 @@ namespace   one with open workflows is deleted (`curl`)
 
 import http.client
 import json
-import os
-import shutil
 import signal
 import subprocess
 import tempfile
@@ -26,7 +24,7 @@ from functools import partial
 from statistics import median
 
 from aging import DAY_SECONDS, NAME, Full, clock_put_forward, left_open, tasks_done
-from copies import new_copy
+from copies import copy_of, new_copy
 from loads import SECONDS, bench, bench_command, on_new_node
 from servers import free_port
 from turns import FIGURES, command_line, take_turns, tell
@@ -117,23 +115,20 @@ def fill(flood: Flood, binary: str, server: str, data: str) -> str:
 
 
 def run(flood: Flood, binary: str, server: str, store: str) -> dict:
-    with tempfile.TemporaryDirectory(prefix="perpetuo-flood-") as folder:
-        node = Node(new_copy(server), shutil.copytree(store, f"{folder}/data"))
-        os.sync()
-        with node:
-            flood.begin(node)
-            begun = time.monotonic()
-            with subprocess.Popen(bench_command(binary, node, [*NEW, "--duration", f"{PATIENCE_SECONDS}s"]), stdout=subprocess.PIPE) as load:
-                try:
-                    while not flood.is_over(node):
-                        assert load.poll() is None, "the load has ended before the flood"
-                        time.sleep(LOOK_SECONDS)
-                finally:
-                    load.send_signal(signal.SIGINT)
-                seconds = time.monotonic() - begun
-                report = json.load(load.stdout)
-            assert load.returncode == 0, "the load has failed"
-            return {**report, "flood": seconds}
+    with copy_of(store) as copy, Node(new_copy(server), copy) as node:
+        flood.begin(node)
+        begun = time.monotonic()
+        with subprocess.Popen(bench_command(binary, node, [*NEW, "--duration", f"{PATIENCE_SECONDS}s"]), stdout=subprocess.PIPE) as load:
+            try:
+                while not flood.is_over(node):
+                    assert load.poll() is None, "the load has ended before the flood"
+                    time.sleep(LOOK_SECONDS)
+            finally:
+                load.send_signal(signal.SIGINT)
+            seconds = time.monotonic() - begun
+            report = json.load(load.stdout)
+        assert load.returncode == 0, "the load has failed"
+        return {**report, "flood": seconds}
 
 
 def main() -> None:

@@ -6,15 +6,13 @@ LOAD is `e2e/go/entities`, compiled. They take turns with workflows of 500 event
 which has filled a store of its own. While they grow the node removes others, like one that is older than its retention.
 """
 
-import os
-import shutil
 import sys
 import tempfile
 import time
 from functools import partial
 
 from aging import NAME, Full, exactly
-from copies import new_copy
+from copies import copy_of, new_copy
 from entities import LAST_WAKE_UP_SECONDS, SHARDS, drive
 from loads import bench
 from processes import reads, settle
@@ -65,19 +63,16 @@ def fill(binary: str, load: str, data: str) -> str:
 
 def on_copy(binary: str, load: str, of: str, server: str, data: str, names: list[str]) -> dict[str, dict]:
     """Each workflow of those names has one step, one at a time."""
-    with tempfile.TemporaryDirectory(prefix="perpetuo-histories-") as folder:
-        node = Full(new_copy(server), shutil.copytree(data, f"{folder}/data"), 0, *SHARDS)
-        os.sync()
-        with node:
-            settle(node.pids)
-            bench(binary, node, READ_BALLAST)
-            settle(node.pids)
-            reports = {}
-            for name in ("warm", *names):
-                before = reads(node.process.pid)
-                reports[name] = drive(load, node, of, WORKFLOWS, WORKFLOWS, in_flight=1, name=name, markers=MARKERS)
-                reports[name]["reads"] = (reads(node.process.pid) - before) / WORKFLOWS
-            return reports
+    with copy_of(data) as copy, Full(new_copy(server), copy, 0, *SHARDS) as node:
+        settle(node.pids)
+        bench(binary, node, READ_BALLAST)
+        settle(node.pids)
+        reports = {}
+        for name in ("warm", *names):
+            before = reads(node.process.pid)
+            reports[name] = drive(load, node, of, WORKFLOWS, WORKFLOWS, in_flight=1, name=name, markers=MARKERS)
+            reports[name]["reads"] = (reads(node.process.pid) - before) / WORKFLOWS
+        return reports
 
 
 def measure(binary: str, pairs: int, load: str, data: str, before: tuple[str, str] | None) -> None:

@@ -8,14 +8,13 @@ It takes turns with the build BEFORE on the same store, or else with a node that
 
 import json
 import os
-import shutil
 import subprocess
 import tempfile
 import time
 from functools import partial
 
 from aging import left_open
-from copies import new_copy
+from copies import copy_of, new_copy
 from loads import bench, bench_command
 from processes import cpu_seconds, peak_bytes
 from servers import DevServer
@@ -39,19 +38,16 @@ def fill(binary: str, data: str, tasks: int, queues: int) -> str:
 
 
 def run(binary: str, server: str, store: str) -> dict:
-    with tempfile.TemporaryDirectory(prefix="perpetuo-queues-") as folder:
-        node = DevServer(new_copy(server), data=shutil.copytree(store, f"{folder}/data"), options=(*OPTIONS, "--log-level", "error"))
-        os.sync()
-        with node:
-            time.sleep(STARTING_SECONDS)
-            before = cpu_seconds(node.pids)
-            time.sleep(IDLE_SECONDS)
-            # Less than one tick cannot be told.
-            cores = max(cpu_seconds(node.pids) - before, 1 / os.sysconf("SC_CLK_TCK")) / IDLE_SECONDS
-            load = subprocess.run(bench_command(binary, node, NEW), capture_output=True, text=True)
-            assert load.returncode == 0 or "DeadlineExceeded" in load.stderr, load.stderr
-            latency = lambda name: TIMEOUT_SECONDS * 1000 if load.returncode else json.loads(load.stdout)["latency_ms"][name]
-            return dict(zip(FIGURES, (cores, latency("p50"), latency("p99"), peak_bytes(node.process.pid) / 1e6)))
+    with copy_of(store) as copy, DevServer(new_copy(server), data=copy, options=(*OPTIONS, "--log-level", "error")) as node:
+        time.sleep(STARTING_SECONDS)
+        before = cpu_seconds(node.pids)
+        time.sleep(IDLE_SECONDS)
+        # Less than one tick cannot be told.
+        cores = max(cpu_seconds(node.pids) - before, 1 / os.sysconf("SC_CLK_TCK")) / IDLE_SECONDS
+        load = subprocess.run(bench_command(binary, node, NEW), capture_output=True, text=True)
+        assert load.returncode == 0 or "DeadlineExceeded" in load.stderr, load.stderr
+        latency = lambda name: TIMEOUT_SECONDS * 1000 if load.returncode else json.loads(load.stdout)["latency_ms"][name]
+        return dict(zip(FIGURES, (cores, latency("p50"), latency("p99"), peak_bytes(node.process.pid) / 1e6)))
 
 
 def main() -> None:
