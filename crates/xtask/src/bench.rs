@@ -56,6 +56,8 @@ pub(crate) enum Part {
     Outage,
     /// A million tasks in one queue.
     Backlog,
+    /// Work that was under way when a node was killed, beside millions of tasks in another queue.
+    Resumption,
     /// Tasks that wait in very many queues.
     Queues,
     /// Workers that come back for a few tasks, among a million of other queues.
@@ -99,6 +101,7 @@ const GOALS: &[Part] = &[
     Part::Steady,
     Part::Backlog,
     Part::Open,
+    Part::Resumption,
     Part::Hot,
     Part::LongHistories,
 ];
@@ -178,6 +181,7 @@ fn prepare(part: Part) -> Result<(&'static str, Option<OsString>)> {
         }
         Part::Outage => ("outage.py", None),
         Part::Backlog => ("aging.py", Some("backlog".into())),
+        Part::Resumption => ("resumption.py", None),
         Part::Queues => ("queues.py", None),
         Part::Demands => ("demands.py", None),
         Part::Tenants => ("tenants.py", None),
