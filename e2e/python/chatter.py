@@ -104,7 +104,7 @@ async def main() -> None:
     parser.add_argument("--cached", type=int, default=1000, help="how many runs the worker keeps")
     args = parser.parse_args()
     runtime = Runtime(telemetry=TelemetryConfig(logging=LoggingConfig(filter="error")))
-    client = await Client.connect(args.address, runtime=runtime, retry_config=patience.RETRIES)
+    client = await patience.connect(args.address, rough=True, runtime=runtime)
     queue, until = f"chatter-{uuid.uuid4()}", time.monotonic() + args.seconds
     options = {"workflow_runner": UnsandboxedWorkflowRunner(), "max_cached_workflows": args.cached}
     async with Worker(client, task_queue=queue, workflows=[Listener], **options):

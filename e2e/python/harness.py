@@ -25,6 +25,7 @@ from temporalio.service import RPCError, RPCStatusCode
 from temporalio.worker import Replayer, UnsandboxedWorkflowRunner, Worker
 
 import laws
+import patience
 
 # What an activity gets that is not about its options. A node that dies may take with it the answer to a worker's
 # poll; the timeout brings such an attempt back.
@@ -117,6 +118,10 @@ class Env:
 
     def id(self, suffix: str = "") -> str:
         return f"{self.unique}{'-' if suffix else ''}{suffix}"
+
+    async def connect(self, address: str) -> Client:
+        """One more client, for a scenario that puts something before the server."""
+        return await patience.connect(address, rough=not self.calm)
 
     def worker(self, workflows: list[type] = [], activities: list[Callable] = [], **options: Any) -> Worker:
         """A worker on the scenario's queue; its workflows are those of the replay too."""

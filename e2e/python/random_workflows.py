@@ -339,11 +339,11 @@ def nothing_lost(events: list[HistoryEvent], name: str) -> None:
         assert not (is_prompt and is_late), f"{name}: an attempt was lost: {text_format.MessageToString(event, as_one_line=True)}"
 
 
-async def restart_workers(address: str, queue: str, rng: random.Random, over: asyncio.Event) -> None:
+async def restart_workers(address: str, rough: bool, queue: str, rng: random.Random, over: asyncio.Event) -> None:
     """A few workers, of which now and then one ends and another one begins; some of them remember nothing."""
 
     async def one(number: int) -> None:
-        client = await Client.connect(address, runtime=RUNTIME)
+        client = await patience.connect(address, rough, runtime=RUNTIME)
         while not over.is_set():
             worker = Worker(
                 client,
@@ -385,11 +385,10 @@ async def complete_elsewhere(client: Client) -> None:
 
 async def run(address: str, first: int, seeds: int, features: set[str], rough: bool = False) -> None:
     begun = time.monotonic()
-    retries = patience.RETRIES if rough else None
-    client = await Client.connect(address, runtime=RUNTIME, retry_config=retries)
+    client = await patience.connect(address, rough, runtime=RUNTIME)
     queue = f"random-{uuid.uuid4()}"
     over = asyncio.Event()
-    workers = asyncio.create_task(restart_workers(address, queue, random.Random(first), over))
+    workers = asyncio.create_task(restart_workers(address, rough, queue, random.Random(first), over))
     finisher = asyncio.create_task(complete_elsewhere(client))
     lives = [Life(client, seed, features, queue, rough) for seed in range(first, first + seeds)]
     ends = await asyncio.gather(*(life.run() for life in lives), return_exceptions=True)

@@ -107,9 +107,8 @@ async def main() -> int:
     # But calls that are repeated again and again are worth to be seen.
     quiet = LoggingConfig(filter="error,temporalio_client=warn")
     runtime = Runtime(telemetry=TelemetryConfig(logging=quiet))
-    retries = patience.RETRIES if args.rough else None
-    options = {"runtime": runtime, "retry_config": retries, "interceptors": [Insisting()] if args.rough else []}
-    clients = [await Client.connect(args.address, **options) for _ in range(CLIENTS)]
+    options = {"runtime": runtime, "interceptors": [Insisting()] if args.rough else []}
+    clients = [await patience.connect(args.address, args.rough, **options) for _ in range(CLIENTS)]
     begun = time.monotonic()
     passes, replayed, failed = 0, 0, []
     while not failed and (passes == 0 or time.monotonic() - begun < args.seconds):

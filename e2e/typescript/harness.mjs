@@ -7,9 +7,23 @@ import * as laws from './laws.mjs';
 export const REGISTRY = new Map();
 const QUERY_ATTEMPTS = 4;
 const DEADLINE_EXCEEDED = 4;
+const CONNECT_MS = 60_000;
 
 export function scenario(name, run) {
   REGISTRY.set(name, run);
+}
+
+/** A `Connection` or a `NativeConnection`. A kill may hit its greeting, which the SDK does not always repeat. */
+export async function connect(kind, address, calm) {
+  const deadline = Date.now() + CONNECT_MS;
+  for (;;) {
+    try {
+      return await kind.connect({ address });
+    } catch (error) {
+      if (calm || Date.now() > deadline) throw error;
+      await delay(50);
+    }
+  }
 }
 
 export class Env {
@@ -110,7 +124,7 @@ export class Env {
   /** A worker of its own: to be restarted, or with other options. */
   async worker(options) {
     return await Worker.create({
-      connection: await NativeConnection.connect({ address: this.stage.address }),
+      connection: await connect(NativeConnection, this.stage.address, this.calm),
       workflowBundle: this.stage.bundle,
       activities: this.stage.activities,
       taskQueue: this.queue,

@@ -11,7 +11,7 @@ import { fileURLToPath } from 'node:url';
 import { Client, Connection } from '@temporalio/client';
 import { DefaultLogger, NativeConnection, Runtime, Worker, bundleWorkflowCode } from '@temporalio/worker';
 import { activities } from './activities.mjs';
-import { Env, REGISTRY } from './harness.mjs';
+import { Env, REGISTRY, connect } from './harness.mjs';
 
 for (const file of readdirSync(new URL('./scenarios/', import.meta.url)).sort()) await import(`./scenarios/${file}`);
 
@@ -80,10 +80,10 @@ const stage = {
   activities,
   calm: !options.rough,
   queue: `typescript-${process.pid}-${begun}`,
-  client: new Client({ connection: await Connection.connect({ address }) }),
+  client: new Client({ connection: await connect(Connection, address, !options.rough) }),
 };
 const worker = await Worker.create({
-  connection: await NativeConnection.connect({ address }),
+  connection: await connect(NativeConnection, address, !options.rough),
   workflowBundle: bundle,
   activities,
   taskQueue: stage.queue,

@@ -11,7 +11,6 @@ from typing import Any
 from temporalio import activity, workflow
 from temporalio.api.enums.v1 import PendingWorkflowTaskState
 from temporalio.client import (
-    Client,
     WithStartWorkflowOperation,
     WorkflowHandle,
     WorkflowUpdateFailedError,
@@ -421,16 +420,20 @@ class Between:
         host, port = self.target.rsplit(":", 1)
         from_server, to_server = await asyncio.open_connection(host, int(port))
         self.writers += [to_worker, to_server]
-        ways = asyncio.gather(self.up(from_worker, to_server), self.down(from_server, to_worker), return_exceptions=True)
         self.connections.append(asyncio.current_task())
-        await ways
+
+        async def carry(way: Callable, source: asyncio.StreamReader, sink: asyncio.StreamWriter) -> None:
+            # A node that is killed may reset its connections. The worker has to hear of that, too.
+            with contextlib.closing(sink), contextlib.suppress(OSError):
+                await way(source, sink)
+
+        await asyncio.gather(carry(self.up, from_worker, to_server), carry(self.down, from_server, to_worker))
 
     async def up(self, source: asyncio.StreamReader, sink: asyncio.StreamWriter) -> None:
         while data := await source.read(65536):
             await self.may_send.wait()
             sink.write(data)
             await sink.drain()
-        sink.close()
 
     async def down(self, source: asyncio.StreamReader, sink: asyncio.StreamWriter) -> None:
         while data := await source.read(65536):
@@ -443,7 +446,6 @@ class Between:
                     self.doing = asyncio.create_task(self.do())
             sink.write(data)
             await sink.drain()
-        sink.close()
 
     async def do(self) -> None:
         try:
@@ -489,7 +491,7 @@ async def update_of_a_long_workflow_with_a_signal_between_two_pages(env: Env) ->
     async with Between(
         env.worker_client.service_client.config.target_host, lambda: handle.signal(Counted.count)
     ) as between:
-        client = await Client.connect(between.address)
+        client = await env.connect(between.address)
         # Without a cache every task comes with the whole history, page by page.
         async with env.worker([Counted], client=client, max_cached_workflows=0):
             await env.until(handle, "WorkflowTaskCompleted")
@@ -532,7 +534,7 @@ async def update_during_a_read(env: Env, then: Callable[[WorkflowHandle], Awaita
         await then(handle)
 
     async with Between(env.worker_client.service_client.config.target_host, update) as between:
-        client = await Client.connect(between.address)
+        client = await env.connect(between.address)
         async with env.worker([Counted], client=client, max_cached_workflows=CACHED):
             await env.until(handle, "WorkflowTaskCompleted")
             others = [await env.start(Counted.run, suffix=str(number)) for number in range(CACHED)]
