@@ -1,11 +1,13 @@
 //! What lists show of closed executions, the newest first.
 
+use std::collections::VecDeque;
+
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 
 use crate::Archive;
 use crate::name::part;
-use crate::store::StoreError;
+use crate::store::{Store, StoreError};
 
 /// A directory has the executions that closed within 2^44 ns, about five hours.
 const SPAN_BITS: u32 = 44;
@@ -23,6 +25,18 @@ pub struct Closed {
     pub info: Bytes,
 }
 
+/// A list that is being read. It keeps the names that its store has given beyond those it was asked for.
+pub struct ClosedList<'a> {
+    store: &'a dyn Store,
+    directory: String,
+    /// It is in the first of them.
+    spans: VecDeque<String>,
+    /// The next ones of that span.
+    names: VecDeque<String>,
+    /// Behind which name that span is listed on. None: it has no more.
+    after: Option<String>,
+}
+
 impl Archive {
     /// `nanos` is when it closed, since 1970.
     pub async fn write_closed(
@@ -38,33 +52,58 @@ impl Archive {
         upload.finish().await
     }
 
-    /// The next executions behind a place: that of the last one that was seen, or [`place_of`] a time.
-    pub async fn list_closed(&self, namespace_id: &str, after: &str, limit: usize) -> Result<Vec<Closed>, StoreError> {
+    /// The executions behind a place: that of the last one that was seen, or [`place_of`] a time.
+    pub async fn list_closed(&self, namespace_id: &str, after: &str) -> Result<ClosedList<'_>, StoreError> {
         let directory = self.closed_directory(namespace_id);
-        let mut places = Vec::new();
-        for span in self.store.directories(directory.trim_end_matches('/')).await? {
-            let (first, after) = after.split_once('/').unwrap_or_default();
-            if places.len() >= limit || span.as_str() < first {
-                continue;
-            }
-            let after = if span == first { after } else { "" };
-            let names = self.store.list(&format!("{directory}{span}"), after, limit - places.len()).await?;
-            places.extend(names.into_iter().map(|name| format!("{span}/{name}")));
-        }
-        let read = places.into_iter().map(|place| {
-            let name = format!("{directory}{place}");
-            async move {
-                let part = self.store.read(&name, 0..INFO_BYTES_MAX).await?;
-                // Somebody may have cleaned up.
-                Ok(part.map(|part| Closed { place, info: part.bytes }))
-            }
-        });
-        let found: Vec<Option<Closed>> = stream::iter(read).buffered(READS).try_collect().await?;
-        Ok(found.into_iter().flatten().collect())
+        let (first, after) = after.split_once('/').unwrap_or_default();
+        let mut spans = VecDeque::from(self.store.directories(directory.trim_end_matches('/')).await?);
+        spans.retain(|span| span.as_str() >= first);
+        let after = if spans.front().is_some_and(|span| span == first) { after } else { "" };
+        Ok(ClosedList { store: &*self.store, directory, spans, names: VecDeque::new(), after: Some(after.to_owned()) })
     }
 
     fn closed_directory(&self, namespace_id: &str) -> String {
         format!("{}{}/closed/", self.prefix, part(namespace_id))
+    }
+}
+
+impl ClosedList<'_> {
+    /// Up to so many. None: the list has ended.
+    pub async fn next(&mut self, limit: usize) -> Result<Vec<Closed>, StoreError> {
+        loop {
+            let places = self.next_places(limit).await?;
+            let (store, is_over) = (self.store, places.is_empty());
+            let read = places.into_iter().map(|place| {
+                let name = format!("{}{place}", self.directory);
+                async move {
+                    let part = store.read(&name, 0..INFO_BYTES_MAX).await?;
+                    Ok(part.map(|part| Closed { place, info: part.bytes }))
+                }
+            });
+            let read: Vec<Option<Closed>> = stream::iter(read).buffered(READS).try_collect().await?;
+            // Somebody may have cleaned up.
+            let found: Vec<Closed> = read.into_iter().flatten().collect();
+            if is_over || !found.is_empty() {
+                return Ok(found);
+            }
+        }
+    }
+
+    async fn next_places(&mut self, limit: usize) -> Result<Vec<String>, StoreError> {
+        let mut places = Vec::new();
+        while let Some(span) = self.spans.front().filter(|_| places.len() < limit) {
+            if let Some(name) = self.names.pop_front() {
+                places.push(format!("{span}/{name}"));
+            } else if let Some(after) = &self.after {
+                let wanted = limit - places.len();
+                self.names = self.store.list(&format!("{}{span}", self.directory), after, wanted).await?.into();
+                self.after = self.names.back().filter(|_| self.names.len() >= wanted).cloned();
+            } else {
+                self.spans.pop_front();
+                self.after = Some(String::new());
+            }
+        }
+        Ok(places)
     }
 }
 
@@ -79,42 +118,78 @@ pub fn place_of(nanos: u64) -> String {
 mod tests {
     use std::sync::Arc;
 
-    use base::{SeededEntropy, SystemClock, TcpNet};
+    use base::SeededEntropy;
 
     use super::*;
-    use crate::{Archives, MemoryStore, Outside, S3, Store, open};
+    use crate::directory::Directory;
+    use crate::{Archives, MemoryStore};
 
-    async fn check(store: Arc<dyn Store>) {
-        const HOUR: u64 = 3_600_000_000_000;
-        let archive = Archives::new(vec![("x:".to_owned(), store)]).open("x:/deep/er").expect("below");
-        assert_eq!(archive.list_closed("ns", "", 9).await, Ok(Vec::new()));
-        // Not in the order of their times.
+    const BEGIN: u64 = 1_700_000_000_000_000_000;
+    const HOUR: u64 = 3_600_000_000_000;
+
+    fn archive(store: impl Store) -> Archive {
+        Archives::new(vec![("x:".to_owned(), Arc::new(store))]).open("x:/deep/er").expect("below")
+    }
+
+    fn in_directory(folder: &tempfile::TempDir) -> Archive {
+        let root = format!("{}/not/yet", folder.path().display());
+        archive(Directory::open(&root, Arc::new(SeededEntropy::new(1))).expect("opened"))
+    }
+
+    /// Each has its number as its content. They are not written in the order of their times.
+    async fn write_fifty(archive: &Archive, nanos_apart: u64) {
         for number in (0..50_u64).map(|index| index * 7 % 50) {
             let info = Bytes::from(number.to_string());
-            archive.write_closed("ns", 1_700_000_000_000_000_000 + number * HOUR, "run", info).await.expect("written");
+            archive.write_closed("ns", BEGIN + number * nanos_apart, "run", info).await.expect("written");
         }
+    }
+
+    fn numbers(page: &[Closed]) -> Vec<u64> {
+        page.iter().map(|closed| String::from_utf8_lossy(&closed.info).parse().expect("a number")).collect()
+    }
+
+    async fn page(archive: &Archive, after: &str, limit: usize) -> Vec<Closed> {
+        archive.list_closed("ns", after).await.expect("begun").next(limit).await.expect("listed")
+    }
+
+    async fn check(archive: Archive) {
+        assert_eq!(page(&archive, "", 9).await, []);
+        write_fifty(&archive, HOUR).await;
         archive.write_closed("other", 1, "run", Bytes::new()).await.expect("written");
-        let (mut seen, mut after) = (Vec::new(), String::new());
-        loop {
-            let page = archive.list_closed("ns", &after, 7).await.expect("listed");
-            assert!(page.len() <= 7);
-            let Some(last) = page.last() else { break };
-            after.clone_from(&last.place);
-            seen.extend(page.into_iter().map(|closed| String::from_utf8_lossy(&closed.info).into_owned()));
+        for limit in [1, 2, 7] {
+            let mut list = archive.list_closed("ns", "").await.expect("begun");
+            let (mut seen, mut after) = (Vec::new(), String::new());
+            loop {
+                let next = list.next(limit).await.expect("listed");
+                assert_eq!((next.len(), &next), (limit.min(50 - seen.len()), &page(&archive, &after, limit).await));
+                let Some(last) = next.last() else { break };
+                after.clone_from(&last.place);
+                seen.extend(numbers(&next));
+            }
+            assert_eq!(seen, (0..50).rev().collect::<Vec<_>>());
         }
-        assert_eq!(seen, (0..50).rev().map(|number| number.to_string()).collect::<Vec<_>>());
-        let place = place_of(1_700_000_000_000_000_000 + 7 * HOUR);
-        let page = archive.list_closed("ns", &place, 2).await.expect("listed");
-        assert_eq!(page.into_iter().map(|closed| closed.info).collect::<Vec<_>>(), ["7", "6"]);
+        assert_eq!(numbers(&page(&archive, &place_of(BEGIN + 7 * HOUR), 2).await), [7, 6]);
+        assert_eq!(numbers(&page(&archive, &place_of(BEGIN + 99 * HOUR), 2).await), [49, 48]);
     }
 
     #[tokio::test]
     async fn the_newest_come_first_whatever_the_store() {
-        check(Arc::new(MemoryStore::default())).await;
-        let directory = tempfile::tempdir().expect("a directory");
-        let uri = format!("file://{}/not/yet", directory.path().display());
-        let entropy = Arc::new(SeededEntropy::new(1));
-        let outside = Outside { net: Arc::new(TcpNet), clock: Arc::new(SystemClock), entropy };
-        check(open(&uri, &S3::default(), outside).expect("opened")).await;
+        check(archive(MemoryStore::default())).await;
+        check(in_directory(&tempfile::tempdir().expect("a directory"))).await;
+    }
+
+    #[tokio::test]
+    async fn a_directory_is_not_read_again_for_names_that_it_has_given() {
+        let folder = tempfile::tempdir().expect("a directory");
+        let archive = in_directory(&folder);
+        write_fifty(&archive, 2).await;
+        let mut list = archive.list_closed("ns", "").await.expect("begun");
+        assert_eq!(numbers(&list.next(2).await.expect("listed")), [49, 48]);
+        archive.write_closed("ns", BEGIN + 2 * 45 - 1, "run", Bytes::from("99")).await.expect("written");
+        for number in [47, 46] {
+            let name = format!("not/yet/deep/er/ns/closed/{}-run", place_of(BEGIN + 2 * number));
+            std::fs::remove_file(folder.path().join(name)).expect("removed");
+        }
+        assert_eq!(numbers(&list.next(2).await.expect("listed")), [45, 44]);
     }
 }

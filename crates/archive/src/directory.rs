@@ -1,8 +1,9 @@
 //! A directory as a store: each object a file, which appears when it is durable.
 
 use std::collections::BinaryHeap;
-use std::io::{ErrorKind, SeekFrom};
+use std::io::{self, ErrorKind};
 use std::ops::Range;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -10,12 +11,14 @@ use async_trait::async_trait;
 use base::Entropy;
 use bytes::Bytes;
 use tokio::fs::{self, File};
-use tokio::io::{AsyncReadExt, AsyncSeekExt, AsyncWriteExt};
+use tokio::io::AsyncWriteExt;
 
 use crate::store::{Part, Store, StoreError, Upload};
 
 /// No name of an object begins like that of a file that is being written.
 const UNFINISHED: char = '.';
+/// A file system lists in no order, so the first name costs all. A list gets so many for that, which are 3 MB.
+const NAMES_AT_ONCE: usize = 32_768;
 
 pub(crate) struct Directory {
     root: PathBuf,
@@ -35,23 +38,19 @@ impl Directory {
         Ok(Self { root: PathBuf::from(root), entropy })
     }
 
-    /// Names of what is there of one sort, in the order of the file system.
-    async fn visit(&self, directory: &str, is_dir: bool, mut name: impl FnMut(String)) -> Result<(), StoreError> {
-        let path = self.root.join(directory);
-        let mut entries = match fs::read_dir(&path).await {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
-            entries => entries.map_err(|error| failed(&path, &error))?,
-        };
-        while let Some(entry) = entries.next_entry().await.map_err(|error| failed(&path, &error))? {
-            let kind = entry.file_type().await.map_err(|error| failed(&path, &error))?;
-            if let Ok(found) = entry.file_name().into_string()
-                && kind.is_dir() == is_dir
-                && !found.starts_with(UNFINISHED)
-            {
-                name(found);
-            }
-        }
-        Ok(())
+    /// All of it in one go on a thread that may block: to change threads costs more than a call of the file system.
+    /// None: there is no such path.
+    async fn look<T: Send + 'static>(
+        &self,
+        name: &str,
+        look: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
+    ) -> Result<Option<T>, StoreError> {
+        let path = self.root.join(name);
+        let looked = tokio::task::spawn_blocking(move || match look(&path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+            found => found.map(Some).map_err(|error| failed(&path, &error)),
+        });
+        looked.await.map_err(|error| StoreError(format!("{name}: {error}")))?
     }
 }
 
@@ -73,42 +72,18 @@ impl Store for Directory {
     }
 
     async fn read(&self, name: &str, range: Range<u64>) -> Result<Option<Part>, StoreError> {
-        let path = self.root.join(name);
-        let mut file = match File::open(&path).await {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-            file => file.map_err(|error| failed(&path, &error))?,
-        };
-        let read = async {
-            let size = file.metadata().await?.len();
-            let length = range.end.min(size).saturating_sub(range.start);
-            let mut bytes = Vec::with_capacity(usize::try_from(length).unwrap_or(0));
-            file.seek(SeekFrom::Start(range.start)).await?;
-            file.take(length).read_to_end(&mut bytes).await?;
-            Ok::<_, std::io::Error>(Part { bytes: bytes.into(), size })
-        };
-        read.await.map(Some).map_err(|error| failed(&path, &error))
+        self.look(name, move |path| read(path, range)).await
     }
 
     async fn directories(&self, directory: &str) -> Result<Vec<String>, StoreError> {
-        let mut names = Vec::new();
-        self.visit(directory, true, |name| names.push(name)).await?;
-        names.sort_unstable();
-        Ok(names)
+        let names = self.look(directory, |path| first_names(path, true, "", usize::MAX));
+        Ok(names.await?.unwrap_or_default())
     }
 
-    async fn list(&self, directory: &str, after: &str, limit: usize) -> Result<Vec<String>, StoreError> {
-        // The first names so far, the last of them on top.
-        let mut first = BinaryHeap::new();
-        let keep = |name: String| {
-            if name.as_str() > after {
-                first.push(name);
-            }
-            if first.len() > limit {
-                first.pop();
-            }
-        };
-        self.visit(directory, false, keep).await?;
-        Ok(first.into_sorted_vec())
+    async fn list(&self, directory: &str, after: &str, wanted: usize) -> Result<Vec<String>, StoreError> {
+        let after = after.to_owned();
+        let names = self.look(directory, move |path| first_names(path, false, &after, wanted.max(NAMES_AT_ONCE)));
+        Ok(names.await?.unwrap_or_default())
     }
 }
 
@@ -134,6 +109,40 @@ impl Upload for FileUpload {
     }
 }
 
+fn read(path: &Path, range: Range<u64>) -> io::Result<Part> {
+    let file = std::fs::File::open(path)?;
+    let size = file.metadata()?.len();
+    let length = range.end.min(size).saturating_sub(range.start);
+    let mut bytes = vec![0; usize::try_from(length).map_err(io::Error::other)?];
+    file.read_exact_at(&mut bytes, range.start)?;
+    Ok(Part { bytes: bytes.into(), size })
+}
+
+/// Of directories, or else of objects; in order.
+fn first_names(directory: &Path, is_dir: bool, after: &str, limit: usize) -> io::Result<Vec<String>> {
+    // The first so far, the last of them on top.
+    let mut first = BinaryHeap::new();
+    for entry in std::fs::read_dir(directory)? {
+        let entry = entry?;
+        let Ok(name) = entry.file_name().into_string() else { continue };
+        let is_late = first.len() >= limit && first.peek().is_some_and(|last| name > *last);
+        if is_late || name.as_str() <= after || name.starts_with(UNFINISHED) {
+            continue;
+        }
+        match entry.file_type() {
+            Ok(kind) if kind.is_dir() == is_dir => first.push(name),
+            Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
+            _ => {}
+        }
+        if first.len() > limit {
+            first.pop();
+        }
+    }
+    let mut names = first.into_vec();
+    names.sort_unstable();
+    Ok(names)
+}
+
 fn parent(path: &Path) -> &Path {
     path.parent().unwrap_or(path)
 }
@@ -144,6 +153,25 @@ async fn sync(directory: &Path) -> Result<(), StoreError> {
     synced.await.map_err(|error| failed(directory, &error))
 }
 
-fn failed(path: &Path, error: &std::io::Error) -> StoreError {
+fn failed(path: &Path, error: &io::Error) -> StoreError {
     StoreError(format!("{}: {error}", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_names_are_of_one_sort_and_finished() {
+        let folder = tempfile::tempdir().unwrap();
+        for name in (10..100).map(|number| number.to_string()).chain([".1-10".to_owned()]) {
+            std::fs::write(folder.path().join(name), "").unwrap();
+        }
+        std::fs::create_dir(folder.path().join("11a")).unwrap();
+        let first = |is_dir, after| first_names(folder.path(), is_dir, after, 3).unwrap();
+        assert_eq!(first(false, ""), ["10", "11", "12"]);
+        assert_eq!(first(false, "50"), ["51", "52", "53"]);
+        assert_eq!(first(false, "98"), ["99"]);
+        assert_eq!(first(true, ""), ["11a"]);
+    }
 }

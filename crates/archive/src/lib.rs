@@ -22,7 +22,7 @@ mod open;
 mod s3;
 mod sign;
 
-pub use closed::{Closed, place_of};
+pub use closed::{Closed, ClosedList, place_of};
 pub use history::{HistoryPage, HistoryUpload, events};
 pub use memory::MemoryStore;
 pub use open::{Outside, open};

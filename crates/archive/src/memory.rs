@@ -77,10 +77,10 @@ impl Store for MemoryStore {
         Ok(found.into_iter().map(ToOwned::to_owned).collect())
     }
 
-    async fn list(&self, directory: &str, after: &str, limit: usize) -> Result<Vec<String>, StoreError> {
+    async fn list(&self, directory: &str, after: &str, wanted: usize) -> Result<Vec<String>, StoreError> {
         self.check()?;
         let names = self.within(directory).into_iter();
-        Ok(names.filter(|name| !name.contains('/') && name.as_str() > after).take(limit).collect())
+        Ok(names.filter(|name| !name.contains('/') && name.as_str() > after).take(wanted).collect())
     }
 }
 

@@ -187,8 +187,8 @@ impl Store for Bucket {
         self.listed(directory, "", usize::MAX, names).await
     }
 
-    async fn list(&self, directory: &str, after: &str, limit: usize) -> Result<Vec<String>, StoreError> {
-        self.listed(directory, after, limit, |text| texts(text, "Key")).await
+    async fn list(&self, directory: &str, after: &str, wanted: usize) -> Result<Vec<String>, StoreError> {
+        self.listed(directory, after, wanted, |text| texts(text, "Key")).await
     }
 }
 

@@ -17,8 +17,9 @@ pub trait Store: Send + Sync + 'static {
     /// Names of the directories in a directory, in order.
     async fn directories(&self, directory: &str) -> Result<Vec<String>, StoreError>;
 
-    /// Names of the first objects of a directory, in order, of those that come behind `after`.
-    async fn list(&self, directory: &str, after: &str, limit: usize) -> Result<Vec<String>, StoreError>;
+    /// Names of the first objects of a directory, in order, of those that come behind `after`. Fewer than `wanted` are all
+    /// there are. A store gives more if it would have to do the same work again for them.
+    async fn list(&self, directory: &str, after: &str, wanted: usize) -> Result<Vec<String>, StoreError>;
 }
 
 /// An object that is being written.

@@ -45,8 +45,9 @@ pub(crate) async fn list(
     }
     let size = usize::try_from(asked.page_size).unwrap_or(usize::MAX).max(1);
     let (mut executions, mut bytes) = (Vec::new(), 0);
+    let mut list = archive.list_closed(namespace_id, &after).await.map_err(unavailable)?;
     loop {
-        let found = archive.list_closed(namespace_id, &after, READ).await.map_err(unavailable)?;
+        let found = list.next(READ).await.map_err(unavailable)?;
         if found.is_empty() {
             return Ok(response(executions, String::new()));
         }

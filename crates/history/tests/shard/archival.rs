@@ -90,7 +90,7 @@ fn a_history_and_its_line_in_the_list_can_be_read_there() {
         let page = archive.read_history((namespace_id, "w", &run_id), 0, 100).await.unwrap().unwrap();
         let history = History::decode(page.history).unwrap();
         assert_eq!(history.events.iter().map(|event| event.event_id).collect::<Vec<_>>(), [1, 2, 3]);
-        let closed = archive.list_closed(namespace_id, "", 9).await.unwrap();
+        let closed = archive.list_closed(namespace_id, "").await.unwrap().next(9).await.unwrap();
         let info = WorkflowExecutionInfo::decode(closed[0].info.clone()).unwrap();
         assert_eq!((closed.len(), info.execution.unwrap().run_id, info.history_length), (1, run_id, 3));
     });
