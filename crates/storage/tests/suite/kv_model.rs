@@ -170,7 +170,7 @@ fn so_do_files_with_rows_of_any_size() {
             for (range, key) in reads {
                 prop_assert!(kv.scan(&range).unwrap() == scan(&model, &range), "{range:?}");
                 prop_assert!(kv.get(&key).unwrap().as_ref() == model.get(&key), "{key:?}");
-                for depth in [Depth::Newest, Depth::Recent(4 << 10)] {
+                for depth in [Depth::Newest, Depth::Recent(4 << 10), Depth::Recent(64 << 10)] {
                     let shallow = kv.scan(&Scan { keys_only: false, ..range.clone() }.to_depth(depth)).unwrap();
                     prop_assert!(shallow.iter().all(|(key, value)| model.get(key) == Some(value)), "{key:?}");
                 }
