@@ -93,6 +93,8 @@ moments! {
     TaskDiverted,
     /// A shard found out that matching might have forgotten it.
     LeaseChanged,
+    /// A task that a partition had lost was still wanted.
+    TaskRecalled,
     /// Committed entries waited for more, to be applied with them.
     ApplyPutOff,
     /// The log left a gap between two syncs.

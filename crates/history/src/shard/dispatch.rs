@@ -2,7 +2,8 @@
 //!
 //! ```text
 //! committed ──push──▶ waiting ──offer──▶ accepted by matching ──start──▶ forgotten
-//!                        ▲                    │ owner of the partition changed, or lost them
+//!                        ▲ ▲                  │ owner of the partition changed, or lost them
+//!                        │ └─recall── lost ◀──┘
 //!                        └──── scan of PENDING rows ◀── too many to keep, new leader
 //! ```
 //! One offer per partition is under way at a time (`offers.rs`), so tasks keep their order: by priority,
@@ -16,6 +17,7 @@
 
 mod census;
 mod deserted;
+mod losses;
 mod offers;
 mod queue;
 mod refills;
@@ -23,7 +25,7 @@ mod task;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -38,6 +40,7 @@ use tokio::time::Instant;
 
 use self::census::Census;
 use self::deserted::{Deserted, for_normal_queue};
+use self::losses::Losses;
 use self::offers::Offered;
 use self::queue::{Place, Queue};
 use self::refills::Refilling;
@@ -47,10 +50,13 @@ use crate::run::RunKey;
 
 /// A shard remembers so many times as many queues as it has room for tasks. Beyond that it forgets the dormant ones.
 const QUEUES_PER_TASK: usize = 8;
-/// Until all rows are read for dormant queues: some were forgotten, or tasks of them have ended and are still counted.
+/// Until all rows are read for dormant queues that were forgotten. A *review* for nothing but their age waits so long for each
+/// time that the rows would fill the room: then reviews read as much in an hour, however many tasks wait.
 const REVIEW_OF_DORMANT: Duration = Duration::from_secs(60);
 /// The same for a task that found no room, whatever its queue.
 const REVIEW_OF_OVERFLOW: Duration = Duration::from_secs(1);
+/// A recalled task has the number of its acceptance as its place, and so goes before all that were never accepted.
+const PLACES_OF_RECALLED: u64 = u64::MAX / 2;
 
 /// A row that is read looks its queue up several times. Their order does not depend on the hash: a run of the loop is reproducible.
 type ByQueue<T> = IndexMap<Arc<QueueKey>, T, RandomState>;
@@ -59,8 +65,16 @@ type Queues = IndexSet<Arc<QueueKey>, RandomState>;
 /// Where a task is that was pushed and not started.
 struct Standing {
     queue: Arc<QueueKey>,
-    /// Its place among those that wait here; `None` once matching has accepted it.
-    place: Option<Place>,
+    stage: Stage,
+}
+
+#[derive(Clone, Copy)]
+enum Stage {
+    Waiting(Place),
+    /// By matching, as the one with this number.
+    Accepted(u64),
+    /// The same, and its run is yet to be recalled.
+    Lost(u64),
 }
 
 pub(super) struct Dispatch {
@@ -73,12 +87,13 @@ pub(super) struct Dispatch {
     listed: VecDeque<Arc<QueueKey>>,
     /// When the next of them do.
     next_reports: Option<Instant>,
-    /// Waiting here or in matching. Its order is never seen.
+    /// Waiting here or in matching, or lost there. Its order is never seen.
     outstanding: foldhash::HashMap<TaskKey, Standing>,
     waiting: usize,
     /// Queues that have got a first task to offer since offers were made.
     begun: usize,
     last_place: u64,
+    last_accepted: u64,
     /// There was no room for a task whose queue was not cut.
     overflowed: bool,
     /// When all rows are to be read, whether there is room or not.
@@ -94,8 +109,7 @@ pub(super) struct Dispatch {
     left: Vec<RunKey>,
     census: Census,
     deserted: Deserted,
-    /// Whose partition lost tasks that it had accepted.
-    lost: BTreeSet<Arc<QueueKey>>,
+    losses: Losses,
     /// When leases are asked for again.
     next_check: Option<Instant>,
     pub(super) offers: FuturesUnordered<BoxFuture<'static, Offered>>,
@@ -112,7 +126,8 @@ impl Dispatch {
             outstanding: foldhash::HashMap::default(),
             waiting: 0,
             begun: 0,
-            last_place: 0,
+            last_place: PLACES_OF_RECALLED,
+            last_accepted: 0,
             overflowed: false,
             review: None,
             wanting: Queues::default(),
@@ -122,7 +137,7 @@ impl Dispatch {
             left: Vec::new(),
             census: Census::default(),
             deserted: Deserted::default(),
-            lost: BTreeSet::new(),
+            losses: Losses::default(),
             next_check: None,
             offers: FuturesUnordered::new(),
         }
@@ -171,7 +186,7 @@ impl Dispatch {
 
     /// Should the task stay in the rows, it is added again. Says whether it was counted.
     fn uncount(&mut self, queue: &Arc<QueueKey>, task: &Waiting) -> bool {
-        if self.is_fetching { self.census.fetch(queue, task) } else { self.census.find(queue, task) }
+        if self.is_fetching { self.census.subtract(queue, task) } else { self.census.find(queue, task) }
     }
 
     /// Whether rows have to wait for an answer of matching: until then nobody knows which queues may give way to theirs.
@@ -204,8 +219,13 @@ impl Dispatch {
             return false;
         }
         self.last_place += 1;
-        let place = (task.priority(), self.last_place);
-        self.outstanding.insert(task.key.clone(), Standing { queue: Arc::clone(queue), place: Some(place) });
+        self.put(queue, self.last_place, task);
+        true
+    }
+
+    fn put(&mut self, queue: &Arc<QueueKey>, number: u64, task: Waiting) {
+        let place = (task.priority(), number);
+        self.outstanding.insert(task.key.clone(), Standing { queue: Arc::clone(queue), stage: Stage::Waiting(place) });
         let state = self.queues.entry(Arc::clone(queue)).or_default();
         // Tasks that matching has no room for must not hold up more urgent ones.
         if state.waiting.first_key_value().is_some_and(|(first, _)| place.0 < first.0) {
@@ -214,7 +234,6 @@ impl Dispatch {
         self.begun += usize::from(state.waiting.is_empty() && state.pause.is_none());
         state.push(place, task);
         self.waiting += 1;
-        true
     }
 
     /// Whether a task of the queue waits here. If not, it is found in the PENDING rows later.
@@ -284,25 +303,39 @@ impl Dispatch {
     }
 
     /// The task will never be wanted again, so that it does not matter when matching hears of it.
-    pub(super) fn withdraw(&mut self, run: &RunKey, task: &Task) {
+    pub(super) fn withdraw(&mut self, run: &RunKey, task: &Task, tasks_max: usize) {
         let key = Waiting::of(run, task).key;
-        let Some(Standing { queue, place }) = self.outstanding.get(&key) else {
-            // Other queues that are cut put their count right when they are refilled.
-            if self.queues.get(&QueueKey::of(run, &self.deserted.divert(run, task))).is_some_and(Queue::is_dormant) {
-                self.review_in(REVIEW_OF_DORMANT);
-            }
-            return;
+        let Some(Standing { queue, stage }) = self.outstanding.get(&key) else {
+            return self.withdraw_from_rows(run, &self.deserted.divert(run, task), tasks_max);
         };
         let TaskKey { kind, scheduled_event_id, stamp, .. } = key;
         let reference =
             TaskRef { run_id: run.run_id.as_str().to_owned(), scheduled_event_id, stamp, ..TaskRef::default() };
         if let Some(state) = self.queues.get_mut(queue)
-            && place.is_none_or(|place| state.offered.iter().flatten().any(|offered| *offered == place))
+            && match stage {
+                Stage::Waiting(place) => state.offered.iter().flatten().any(|offered| offered == place),
+                Stage::Accepted(_) => true,
+                Stage::Lost(_) => false,
+            }
         {
             state.withdrawn.push(reference.clone());
             self.ready.insert(Arc::clone(queue));
         }
         self.forget(run, kind, &reference);
+    }
+
+    /// It is counted no more. How old the others are, only the rows can tell.
+    fn withdraw_from_rows(&mut self, run: &RunKey, task: &Task, tasks_max: usize) {
+        let Some((_, key, queue)) = self.queues.get_full_mut(&QueueKey::of(run, task)) else { return };
+        if self.census.subtract(key, &Waiting::of(run, task)) {
+            self.ready.insert(Arc::clone(key));
+        }
+        // Other queues that are cut learn their age when they are refilled.
+        queue.may_be_younger |= queue.is_dormant();
+        if queue.is_dormant() && self.review.is_none() {
+            let times = u32::try_from(self.census.all() / tasks_max as u64).unwrap_or(u32::MAX);
+            self.review_in(REVIEW_OF_DORMANT * times.max(1));
+        }
     }
 
     /// Whether the last word of this shard on a workflow task is that it goes to a sticky queue.
@@ -316,40 +349,22 @@ impl Dispatch {
     pub(super) fn forget(&mut self, run: &RunKey, kind: TaskKind, reference: &TaskRef) {
         let TaskRef { scheduled_event_id, stamp, .. } = *reference;
         let key = TaskKey { run: run.clone(), kind, scheduled_event_id, stamp };
-        let Some(Standing { queue, place }) = self.outstanding.remove(&key) else { return };
+        let Some(Standing { queue, stage }) = self.outstanding.remove(&key) else { return };
         let Some(state) = self.queues.get_mut(&queue) else { return };
-        match place {
+        match stage {
             // Its acceptance is still on the way here, or it is withdrawn.
-            Some(place) => {
+            Stage::Waiting(place) => {
                 state.remove(&place);
                 self.waiting -= 1;
                 self.wanting.extend(state.wants_more().then(|| Arc::clone(&queue)));
             }
-            None => state.out -= 1,
+            Stage::Accepted(_) => state.out -= 1,
+            Stage::Lost(_) => {}
         }
         if state.is_idle() {
             self.queues.swap_remove(&queue);
-        } else if place.is_some() {
+        } else if matches!(stage, Stage::Waiting(_)) {
             self.ready.insert(queue);
         }
-    }
-
-    /// Whether partitions lost tasks, which must be found again then. One that is handed out twice
-    /// is refused when it starts.
-    pub(super) fn take_lost(&mut self) -> bool {
-        let lost = std::mem::take(&mut self.lost);
-        if lost.is_empty() {
-            return false;
-        }
-        self.outstanding.retain(|_, standing| standing.place.is_some() || !lost.contains(&*standing.queue));
-        for key in &lost {
-            if let Some(queue) = self.queues.get_mut(key) {
-                queue.out = 0;
-                if queue.is_idle() {
-                    self.queues.swap_remove(key);
-                }
-            }
-        }
-        true
     }
 }

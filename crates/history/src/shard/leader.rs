@@ -586,7 +586,7 @@ impl Leader {
             self.push_task(&run, &task);
         }
         for (run, task) in withdrawn {
-            self.dispatch.withdraw(&run, &task);
+            self.dispatch.withdraw(&run, &task, self.context.config.dispatch_tasks_max);
         }
         let errands_max = self.context.config.errands_max;
         let decided = errands.into_iter().map(|(run, errand)| (run, errand, Origin::Decided));

@@ -6,17 +6,22 @@ mod search;
 use base::Planted;
 use execution::workflow::Task;
 use execution::{batch, schedule};
+use storage::Ahead;
 use tokio::time::Instant;
 
 pub(super) use self::search::{Aim, Course, Round, Search};
 use super::errands::{Errand, Origin};
 use super::flood::Remains;
 use super::leader::{Fault, Leader, Stop};
+use super::toll::Piece;
 use crate::run::{Kind, RunKey};
 use crate::table::pending;
 
 /// Runs that one slice of the scan reads.
 pub(super) const LOADS_PER_SLICE: usize = 16;
+
+/// Runs with lost tasks of which one piece looks at the row, or at the state in the cache.
+const RECALLS_PER_PIECE: usize = 64;
 
 /// What one execution waits for.
 #[derive(Default)]
@@ -48,7 +53,7 @@ impl Leader {
     /// Has PENDING rows read if there is a reason, once those of every task that was committed are there.
     pub(super) fn plan_search(&mut self) {
         let tasks_max = self.context.config.dispatch_tasks_max;
-        let aim = if self.dispatch.take_lost() || self.search.owes_a_pass() && Instant::now() >= self.patient_until {
+        let aim = if self.search.owes_a_pass() && Instant::now() >= self.patient_until {
             Some(Aim::Glance)
         } else if self.search.is_idle() {
             self.dispatch.take_overflow(tasks_max)
@@ -80,9 +85,12 @@ impl Leader {
         if self.dispatch.is_busy(tasks_max) {
             return Ok(Remains::Nothing);
         }
-        let (rows_max, is_glance) = (self.search.rows_max(), self.search.is_glancing());
+        if self.recall_lost()? == Remains::Flood {
+            return Ok(Remains::Flood);
+        }
+        let (full_piece, is_glance) = (self.search.rows_of_full_piece(), self.search.is_glancing());
         let Some(rows) = self.search.slice(&*self.context.kv)? else { return Ok(Remains::Nothing) };
-        let remains = if rows.len() >= rows_max { Remains::Flood } else { Remains::Cells };
+        let remains = if rows.len() >= full_piece { Remains::Flood } else { Remains::Cells };
         let (mut loaded, piece) = (0, self.toll.begin_piece());
         for (used, (key, value)) in rows.into_iter().enumerate() {
             if is_glance && pending::lists_tasks(&value) {
@@ -91,8 +99,7 @@ impl Leader {
             if !self.dispatch.is_refilling() && self.search.end_refill_at(&key) {
                 return Ok(Remains::Nothing);
             }
-            if loaded == LOADS_PER_SLICE || self.toll.has_filled(piece) || self.dispatch.is_busy(tasks_max) {
-                // Some runs are large, and other tasks of the node have to get their turn; or offers have to be made first.
+            if self.is_piece_full(loaded, piece) {
                 self.search.give_back(key, used);
                 return Ok(Remains::Flood);
             }
@@ -109,6 +116,39 @@ impl Leader {
             self.dispatch.found_all(self.search.has_skipped_some());
         }
         Ok(if self.search.is_under_way() { remains } else { Remains::Nothing })
+    }
+
+    /// Offers again what partitions have lost, if it is still wanted.
+    fn recall_lost(&mut self) -> Result<Remains, Stop> {
+        let tasks_max = self.context.config.dispatch_tasks_max;
+        let runs: Vec<RunKey> = self.dispatch.lost_runs().take(RECALLS_PER_PIECE).cloned().collect();
+        if runs.is_empty() {
+            return Ok(Remains::Nothing);
+        }
+        for run in runs.iter().filter(|run| !self.cache.contains(run)) {
+            self.context.kv.read_ahead(Ahead::Row(&pending::key(run)));
+        }
+        let (mut loaded, piece) = (0, self.toll.begin_piece());
+        for run in runs {
+            if self.is_piece_full(loaded, piece) {
+                break;
+            }
+            let key = pending::key(&run);
+            // All that was written of a run is in the store before it leaves the cache.
+            let row = if self.cache.contains(&run) { None } else { self.context.kv.get(&key)? };
+            let found = match row {
+                Some(row) => self.read_pending(&key, &row, &mut loaded)?.1,
+                None => self.cached_tasks(&run),
+            };
+            self.dispatch.recall(&found.tasks, tasks_max);
+        }
+        Ok(if self.dispatch.lost_runs().next().is_some() { Remains::Flood } else { Remains::Nothing })
+    }
+
+    /// Some runs are large, and other tasks of the node have to get their turn; or offers have to be made first.
+    fn is_piece_full(&self, loaded: usize, piece: Piece) -> bool {
+        let tasks_max = self.context.config.dispatch_tasks_max;
+        loaded == LOADS_PER_SLICE || self.toll.has_filled(piece) || self.dispatch.is_busy(tasks_max)
     }
 
     /// What an execution with a PENDING row waits for. `loaded` counts those that had to be read.
@@ -139,8 +179,14 @@ impl Leader {
             return Ok(Found::default());
         }
         self.cache.update(run, |entry| entry.pending.wants_list |= !pending::lists_tasks(row));
-        let last_seq = self.cache.get(run).map_or(0, |entry| entry.last_seq);
-        Ok(Found::of_workflow(self.state(run).tasks(), last_seq))
+        Ok(self.cached_tasks(run))
+    }
+
+    fn cached_tasks(&self, run: &RunKey) -> Found {
+        let entry = self.cache.get(run).filter(|entry| !entry.is_quarantined);
+        entry
+            .and_then(|entry| Some(Found::of_workflow(entry.state.as_ref()?.tasks(), entry.last_seq)))
+            .unwrap_or_default()
     }
 
     fn push_found_tasks(&mut self, run: &RunKey, tasks: &[Task]) {

@@ -145,7 +145,7 @@ impl CellScan {
     }
 
     /// With so many rows the next slice is a whole piece of work.
-    pub(crate) fn rows_max(&self) -> usize {
+    pub(crate) fn rows_of_full_piece(&self) -> usize {
         self.rows_max.min(ROWS_PER_SLICE)
     }
 

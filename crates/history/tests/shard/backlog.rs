@@ -18,7 +18,7 @@ use crate::world::{Life, World};
 const ROOM: usize = 16;
 const BACKLOG: usize = 400;
 /// A round over so many has hundreds of slices.
-const LONG_BACKLOG: usize = 4000;
+pub(crate) const LONG_BACKLOG: usize = 4000;
 
 fn world() -> World {
     let mut world = World::new();
@@ -44,7 +44,7 @@ async fn complete_one(life: &Life) -> String {
 }
 
 /// Once the shards have made their offers again; the clock only moves while nothing else does.
-async fn counted(life: &Life) -> usize {
+pub(crate) async fn counted(life: &Life) -> usize {
     tokio::time::sleep(Duration::from_secs(3)).await;
     usize::try_from(life.matching.backlog(QUEUE)).unwrap()
 }
@@ -73,7 +73,7 @@ fn all_of_a_backlog_is_counted_and_so_by_the_next_leader() {
 }
 
 #[test]
-fn a_backlog_is_counted_right_after_all_its_rows_were_read_again() {
+fn a_backlog_is_counted_right_after_a_loss() {
     let world = world();
     world.live(async |life| {
         start(life, "w", BACKLOG, 0).await;
@@ -83,9 +83,7 @@ fn a_backlog_is_counted_right_after_all_its_rows_were_read_again() {
                 life.matching.lose();
                 tokio::time::sleep(2 * world.config.lease_check).await;
             }
-            // The task with which a shard learns of the loss is found again, too.
-            let counted = counted(life).await;
-            assert!((left..=left + 2).contains(&counted), "{counted} of {left}");
+            assert_eq!(counted(life).await, left);
         }
     });
 }
@@ -240,14 +238,14 @@ fn tasks_of_a_worker_that_is_gone_come_back_once_and_join_the_backlog() {
     });
 }
 
-async fn start_in(life: &Life, queue: &str, number: usize) {
+pub(crate) async fn start_in(life: &Life, queue: &str, number: usize) {
     let mut request = life.client.start_request(&format!("{queue}-{number}"));
     request.task_queue.as_mut().unwrap().name = queue.into();
     life.client.start_with(request).await.unwrap();
 }
 
 /// The queues take turns. Nearly all rows list their tasks.
-fn with_long_backlog(queues: &[&str]) -> World {
+pub(crate) fn with_long_backlog(queues: &[&str]) -> World {
     let mut world = world();
     (world.config.verify_rows, world.config.cache_cold_runs_max) = (false, 2);
     world.live(async |life| {
@@ -260,7 +258,7 @@ fn with_long_backlog(queues: &[&str]) -> World {
     world
 }
 
-fn rows_of_rounds(world: &World) -> usize {
+pub(crate) fn rows_of_rounds(world: &World) -> usize {
     world.counts.deep_pending_rows.load(Ordering::Relaxed)
 }
 
@@ -296,12 +294,18 @@ fn tasks_that_were_under_way_wait_for_no_round_over_a_backlog() {
         let rows = take_all(life).await - before;
         assert!(rows < LONG_BACKLOG / 8, "after {rows} rows");
         assert_eq!(counted(life).await, LONG_BACKLOG);
-        // The loss of the backlog's task may be found out first, and cost a round of its own.
-        life.matching.lose();
-        let taken = take_all(life).await;
-        counted(life).await;
-        let rows = rows_of_rounds(&world) - taken;
-        assert!(rows > LONG_BACKLOG * 3 / 8, "only {rows} rows before the end of the round");
+    });
+}
+
+#[test]
+fn a_glance_passes_over_a_backlog() {
+    let world = with_long_backlog(&[QUEUE]);
+    let before = rows_of_rounds(&world);
+    world.live(async |life| {
+        while rows_of_rounds(&world) == before {
+            yield_now().await;
+        }
+        assert!(life.matching.backlog(QUEUE) < LONG_BACKLOG as u64 / 8, "{}", life.matching.backlog(QUEUE));
     });
 }
 

@@ -6,6 +6,7 @@ mod client;
 mod layers;
 mod limits;
 mod lists;
+mod losses;
 mod matching;
 mod world;
 

@@ -45,6 +45,8 @@ struct State {
     refused: usize,
     /// With tasks or without.
     offers: usize,
+    /// Those of them in which a shard said that it waits for a demand.
+    offers_of_held: usize,
     /// It gives no leases and demands nothing, as before there were any.
     is_old: bool,
     /// What is sent to the shards that wait for room, by queue, kind and shard.
@@ -74,6 +76,7 @@ impl State {
         queue.extend(accepted.iter().cloned());
         (self.offered, self.refused) = (self.offered + accepted.len(), self.refused + refused.len());
         self.offers += 1;
+        self.offers_of_held += usize::from(offer.was_held);
         self.served = if accepted.is_empty() { self.served } else { offer.shard_id };
         let alone = |task: &TaskRef| ShardBacklog { priority_key: 0, count: 1, oldest: task.scheduled_time };
         let told: Vec<_> = refused.iter().map(alone).chain(offer.backlog).collect();
@@ -199,6 +202,10 @@ impl FakeMatching {
 
     pub(crate) fn refused(&self) -> usize {
         self.state.lock().unwrap().refused
+    }
+
+    pub(crate) fn offers_of_held(&self) -> usize {
+        self.state.lock().unwrap().offers_of_held
     }
 
     pub(crate) fn offered(&self) -> usize {

@@ -8,6 +8,7 @@ use std::time::Duration;
 use temporalio_protos::temporal::api::taskqueue::v1::TaskQueue;
 use tokio::time::{Instant, sleep};
 
+use crate::backlog::{rows_of_rounds, start_in};
 use crate::client::{QUEUE, complete_workflow};
 use crate::world::{Life, World};
 
@@ -168,18 +169,45 @@ fn one_question_finds_out_that_all_of_them_were_lost() {
 }
 
 #[test]
-fn tasks_that_end_in_the_rows_are_not_counted_for_ever() {
+fn tasks_that_end_in_the_rows_are_not_counted_any_more() {
     world().live(async |life| {
         fill(life, QUEUES).await;
         // These are neither in matching nor in the memory of a shard.
         for number in 0..QUEUES / 2 {
             life.client.terminate(&format!("{}-{}", queue(number), TASKS - 1)).await.unwrap();
         }
-        sleep(Duration::from_secs(60) + SETTLED).await;
+        sleep(SETTLED).await;
         for number in 0..QUEUES {
             let left = TASKS - usize::from(number < QUEUES / 2);
             assert_eq!(life.matching.backlog(&queue(number)), left as u64, "{number}");
         }
+    });
+}
+
+#[test]
+fn the_more_wait_the_later_are_all_read_for_the_age_of_one_that_has_ended() {
+    let mut world = world();
+    world.config.verify_rows = false;
+    let minutes = |count: usize| Duration::from_secs(60 * count as u64);
+    // So many times the tasks would fill the room of both shards.
+    let times = QUEUES * TASKS / (2 * world.config.dispatch_tasks_max);
+    world.live(async |life| {
+        life.matching.limit(0);
+        start(life, 0..QUEUES).await;
+        sleep(minutes(1)).await;
+        for number in 0..QUEUES {
+            start_in(life, &queue(0), TASKS + number).await;
+        }
+        let oldest =
+            || life.matching.told(&queue(0)).iter().filter_map(|told| Some(told.oldest?.seconds)).min().unwrap();
+        let (at_first, rows) = (oldest(), rows_of_rounds(&world));
+        for task in 0..TASKS {
+            life.client.terminate(&format!("{}-{task}", queue(0))).await.unwrap();
+        }
+        sleep(minutes(times / 2)).await;
+        assert_eq!((life.matching.backlog(&queue(0)), rows_of_rounds(&world)), (QUEUES as u64, rows));
+        sleep(minutes(times)).await;
+        assert!(oldest() >= at_first + 60);
     });
 }
 

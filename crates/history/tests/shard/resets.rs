@@ -246,7 +246,7 @@ fn a_deleted_run_is_gone_and_its_id_is_free() {
     });
 }
 
-async fn pause(client: &Client, workflow_id: &str) {
+pub(crate) async fn pause(client: &Client, workflow_id: &str) {
     let request = wf::PauseWorkflowExecutionRequest { workflow_id: workflow_id.into(), ..Default::default() };
     client.raw(workflow_id, Request::Pause(request)).await.unwrap();
 }

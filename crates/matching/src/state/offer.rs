@@ -67,11 +67,13 @@ impl Slot {
     }
 
     /// Has a shard stand in line if its `next` task has to wait, and says whether it does.
-    fn hold(&mut self, key: &Key, shard: u32, next: Option<Rank>, windows: Windows, now: Duration) -> bool {
-        let waiting = next.filter(|rank| self.line.is_before(*rank) || self.room(key, *rank, windows, now) == 0);
+    fn hold(&mut self, key: &Key, offer: &OfferTasks, next: Option<Rank>, windows: Windows, now: Duration) -> bool {
+        let has_to_wait =
+            |rank: &Rank| offer.was_held || self.line.is_before(*rank) || self.room(key, *rank, windows, now) == 0;
+        let waiting = next.filter(has_to_wait);
         match waiting {
-            Some(rank) => self.line.join(shard, rank),
-            None => self.line.leave(shard),
+            Some(rank) => self.line.join(offer.shard_id, rank),
+            None => self.line.leave(offer.shard_id),
         }
         waiting.is_some()
     }
@@ -135,7 +137,7 @@ impl State {
         let keeps_grant = is_empty && !backlog.is_empty() && slot.line.has_grant(offer.shard_id);
         if !keeps_grant {
             let next = backlog.keys().next().copied().filter(|_| can_be_held(&offer));
-            answer.is_held = slot.hold(key, offer.shard_id, next, windows, now);
+            answer.is_held = slot.hold(key, &offer, next, windows, now);
         }
         if !backlog.is_empty() {
             self.leases.note_told(offer.shard_id);

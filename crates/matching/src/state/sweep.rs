@@ -59,8 +59,8 @@ impl State {
     }
 
     /// Only a poll finds out that a task is not wanted any more, so queues whose workers are gone for good would fill
-    /// the node. Their shards hear of the loss and offer again what is still wanted. For that they read all that waits,
-    /// which is why it is rare.
+    /// the node. Their shards hear of the loss and offer again what is still wanted. For that they read a row of
+    /// each task, which is why it is rare.
     fn make_room(&mut self, now: Duration, config: &Config) -> Vec<Effects> {
         let is_needed =
             !self.room.loads_for_offers(self.partitions.len()) || self.tasks >= config.tasks_max - config.tasks_max / 4;

@@ -1,6 +1,6 @@
 //! How many tasks wait in the PENDING rows only, and since when.
 //!
-//! Counting them as they go there and come back is not enough: nobody tells of one whose run is terminated meanwhile.
+//! Counting them as they go there, come back and end is not enough: nobody tells of one that is paused meanwhile, or of the age of the rest.
 //! But the search goes round the rows anyway. So they are counted apart, those that it has passed in this round and
 //! those ahead of it; what is still ahead at the end of a whole round is not there any more. A fetch is no part of any round.
 
@@ -64,15 +64,15 @@ impl Census {
     /// A round has come to a task that is in the rows only. Says whether it was counted.
     pub(super) fn find(&mut self, queue: &Arc<QueueKey>, task: &Waiting) -> bool {
         self.reached = Some(task.cell());
-        self.subtract(queue, task, false)
+        self.subtract_on(queue, task, false)
     }
 
-    /// The same for a fetch, which may be before the round or behind it.
-    pub(super) fn fetch(&mut self, queue: &Arc<QueueKey>, task: &Waiting) -> bool {
-        self.subtract(queue, task, Some(task.cell()) <= self.reached)
+    /// The same for one that is fetched or has ended. It may be before the round or behind it.
+    pub(super) fn subtract(&mut self, queue: &Arc<QueueKey>, task: &Waiting) -> bool {
+        self.subtract_on(queue, task, Some(task.cell()) <= self.reached)
     }
 
-    fn subtract(&mut self, queue: &Arc<QueueKey>, task: &Waiting, is_passed: bool) -> bool {
+    fn subtract_on(&mut self, queue: &Arc<QueueKey>, task: &Waiting, is_passed: bool) -> bool {
         let mut all = self.queues.get_mut(queue).into_iter().flatten();
         let Some((_, sides)) = all.find(|(priority, _)| *priority == task.priority()) else { return false };
         let before = mem::take(sides.get(is_passed));
@@ -107,6 +107,11 @@ impl Census {
 
     pub(super) fn shrink(&mut self) {
         self.queues.shrink_to_fit();
+    }
+
+    /// Of all queues; it looks at each.
+    pub(super) fn all(&self) -> u64 {
+        self.queues.values().flatten().map(|(_, sides)| sides.passed.tasks + sides.ahead.tasks).sum()
     }
 
     /// Of all priorities.

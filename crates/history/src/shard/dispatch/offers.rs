@@ -19,7 +19,7 @@ use base::Reached;
 use tokio::time::Instant;
 
 use super::queue::{Pause, Queue};
-use super::{Dispatch, QueueKey};
+use super::{Dispatch, QueueKey, Stage};
 use crate::shard::{Context, count};
 
 /// For so many queues a table keeps its room.
@@ -97,6 +97,17 @@ impl Dispatch {
         }
     }
 
+    /// A round has found out how old those are that have not ended. Their number is no news.
+    pub(super) fn report_ages(&mut self) {
+        for (key, queue) in self.queues.iter_mut().filter(|(_, queue)| queue.may_be_younger) {
+            // Some may have ended behind the search.
+            queue.may_be_younger = self.review.is_some();
+            if queue.list() {
+                self.listed.push_back(Arc::clone(key));
+            }
+        }
+    }
+
     fn report(&mut self, key: Arc<QueueKey>, now: Instant, context: &Context) {
         let Some(queue) = self.queues.get_mut(&key) else { return };
         if queue.offered.is_some() {
@@ -141,6 +152,7 @@ impl Dispatch {
             withdrawn: std::mem::take(&mut queue.withdrawn),
             tenure: self.tenure,
             cell: context.cells.start.into(),
+            was_held: queue.pause == Some(Pause::Held),
         };
         (queue.offered, queue.told) = (Some(places), waiting);
         let request = Box::new(MatchingRequest {
@@ -181,7 +193,7 @@ impl Dispatch {
         metrics::TASK_REQUESTS.add([count::task_name(key.kind), count::TRANSFER], accepted as u64);
         if queue.out > 0 && queue.generation != answer.generation {
             tracing::debug!(queue = key.task_queue, tasks = queue.out, "the partition has lost its tasks");
-            self.lost.insert(Arc::clone(key));
+            self.losses.report(key, self.last_accepted);
         }
         (queue.generation, queue.lease) = (answer.generation, answer.lease);
         queue.told -= accepted as u64;
@@ -190,7 +202,8 @@ impl Dispatch {
             let Some(task) = queue.remove(place) else { continue };
             self.waiting -= 1;
             if let Some(standing) = self.outstanding.get_mut(&task.key) {
-                standing.place = None;
+                self.last_accepted += 1;
+                standing.stage = Stage::Accepted(self.last_accepted);
                 queue.out += 1;
             }
         }
@@ -229,8 +242,53 @@ impl Dispatch {
 #[cfg(test)]
 mod tests {
     use api::internal::demand_tasks::Demand;
+    use base::PriorityLevel;
 
+    use super::super::queue::Cut;
+    use super::super::tests::{push, start, task, waiting};
     use super::*;
+
+    /// The partition takes so many of those that wait.
+    fn accept(dispatch: &mut Dispatch, accepted: u32, generation: u64) {
+        let (key, queue) = dispatch.queues.first_mut().unwrap();
+        (queue.offered, queue.told) = (Some(queue.waiting.keys().copied().collect()), queue.waiting.len() as u64);
+        let key = Arc::clone(key);
+        dispatch.on_answer(&key, OfferTasksResponse { accepted, generation, ..OfferTasksResponse::default() });
+    }
+
+    #[test]
+    fn only_what_was_lost_and_is_still_wanted_is_recalled() {
+        let mut dispatch = Dispatch::new(1);
+        push(&mut dispatch, "q", 0..6);
+        accept(&mut dispatch, 5, 1);
+        accept(&mut dispatch, 1, 2);
+        assert_eq!(dispatch.lost_runs().count(), 1);
+        push(&mut dispatch, "q", 6..7);
+        // The last owner hands one out, and a search comes by another.
+        start(&mut dispatch, "q", 0);
+        push(&mut dispatch, "q", 2..3);
+        assert_eq!(waiting(&dispatch, "q"), [6]);
+        dispatch.recall(&[0, 1, 2, 4, 5].map(|number| task("q", number).1), 16);
+        assert_eq!(waiting(&dispatch, "q"), [1, 2, 4, 6]);
+        assert_eq!((dispatch.outstanding.len(), dispatch.queues[0].out, dispatch.lost_runs().count()), (5, 1, 0));
+    }
+
+    #[test]
+    fn a_recalled_task_goes_first_in_a_queue_that_is_cut_unless_that_is_dormant() {
+        for (kept, expected, in_rows) in [(2, &[0, 1, 2, 3][..], 2), (0, &[], 6)] {
+            let mut dispatch = Dispatch::new(1);
+            push(&mut dispatch, "q", 0..4);
+            accept(&mut dispatch, 2, 1);
+            dispatch.queues[0].pause = Some(Pause::Held);
+            dispatch.make_room(2 * kept + 1);
+            dispatch.queues[0].cut.get_or_insert(Cut { kept, priority: PriorityLevel::of(0) });
+            push(&mut dispatch, "q", 4..6);
+            accept(&mut dispatch, 0, 2);
+            assert_eq!(dispatch.lost_runs().count(), 1);
+            dispatch.recall(&[0, 1].map(|number| task("q", number).1), 16);
+            assert_eq!((&waiting(&dispatch, "q")[..], dispatch.census.all()), (expected, in_rows));
+        }
+    }
 
     #[test]
     fn a_demand_that_has_overtaken_the_answer_counts() {

@@ -59,6 +59,8 @@ pub(super) struct Queue {
     pub(super) is_demanded: bool,
     /// How many matching believes to wait here and in the rows.
     pub(super) told: u64,
+    /// Some of those have ended in the rows, and the oldest may be among them.
+    pub(super) may_be_younger: bool,
     /// Accepted by matching and not started yet, by count.
     pub(super) out: usize,
     /// Under which load of the partition those were accepted.

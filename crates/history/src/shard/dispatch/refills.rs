@@ -159,6 +159,7 @@ impl Dispatch {
     pub(in crate::shard) fn end(&mut self, round: Round) {
         self.census.end(round);
         if round == Round::Whole {
+            self.report_ages();
             self.ready.extend(self.queues.keys().cloned());
         }
     }

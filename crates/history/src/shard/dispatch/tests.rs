@@ -11,7 +11,7 @@ use crate::run::WorkflowKey;
 use crate::shard::waiting::{Aim, Course, Round};
 use crate::table::cells::CellSet;
 
-fn task(queue: &str, number: i64) -> (RunKey, Task) {
+pub(super) fn task(queue: &str, number: i64) -> (RunKey, Task) {
     let task = ActivityTaskRef {
         task_queue: queue.into(),
         scheduled_event_id: number,
@@ -22,19 +22,19 @@ fn task(queue: &str, number: i64) -> (RunKey, Task) {
     (WorkflowKey::new("ns", "x").run("r"), Task::Activity(task))
 }
 
-fn push(dispatch: &mut Dispatch, queue: &str, numbers: std::ops::Range<i64>) {
+pub(super) fn push(dispatch: &mut Dispatch, queue: &str, numbers: std::ops::Range<i64>) {
     for number in numbers {
         let (run, task) = task(queue, number);
         dispatch.push_found(&run, &task, 16);
     }
 }
 
-fn waiting(dispatch: &Dispatch, queue: &str) -> Vec<i64> {
+pub(super) fn waiting(dispatch: &Dispatch, queue: &str) -> Vec<i64> {
     let found = dispatch.queues.iter().find(|(key, _)| key.task_queue == queue);
     found.map_or(vec![], |(_, queue)| queue.waiting.values().map(|task| task.key.scheduled_event_id).collect())
 }
 
-fn start(dispatch: &mut Dispatch, queue: &str, number: i64) {
+pub(super) fn start(dispatch: &mut Dispatch, queue: &str, number: i64) {
     let (run, task) = task(queue, number);
     dispatch.forget(&run, TaskKind::Activity, &reference(&run, &task));
 }

@@ -3,7 +3,7 @@
 //! A backlog that is too long for the memory is read in pieces, each going on where the last one has ended, round and
 //! round. So a row is read about once however long the backlog is, and none waits for ever behind newer ones.
 //!
-//! Tasks that were under way when they were lost must not wait for such a round. Their rows are recent, and a *glance* finds them
+//! Tasks that were under way at a change of leader must not wait for such a round. Their rows are recent, and a *glance* finds them
 //! first. See `docs/rfd/0056-glances.md`.
 
 use base::CellRange;
@@ -23,7 +23,7 @@ pub(in crate::shard) enum Aim {
     Fetch(CellSet),
     /// All rows.
     All,
-    /// The recent ones that list no tasks, before all are read: some tasks were lost, or skipped.
+    /// The recent ones that list no tasks, before all are read: the leader is new, or has skipped some tasks.
     Glance,
 }
 
@@ -145,8 +145,8 @@ impl Search {
     }
 
     /// With so many rows the next slice is a whole piece of work.
-    pub(super) fn rows_max(&self) -> usize {
-        self.pass.as_ref().map_or(0, |pass| pass.scan.rows_max())
+    pub(super) fn rows_of_full_piece(&self) -> usize {
+        self.pass.as_ref().map_or(0, |pass| pass.scan.rows_of_full_piece())
     }
 
     /// The next slice begins with this row of the last one, which had `used` before it.

@@ -10,19 +10,20 @@ struct Shard<'a> {
     tenure: u64,
     queue: &'static str,
     priority_key: i32,
+    was_held: bool,
 }
 
 fn shard(bed: &Bed, id: u32) -> Shard<'_> {
-    Shard { bed, id, tenure: 1, queue: "q", priority_key: 0 }
+    Shard { bed, id, tenure: 1, queue: "q", priority_key: 0, was_held: false }
 }
 
 impl Shard<'_> {
     async fn offer(self, numbers: std::ops::Range<u32>, behind: u64) -> OfferTasksResponse {
-        let Self { bed, id, tenure, queue, priority_key } = self;
+        let Self { bed, id, tenure, queue, priority_key, was_held } = self;
         let tasks = numbers.map(|number| TaskRef { priority_key, ..task(&format!("{id}-{number}")) }).collect();
         let backlog =
             Vec::from_iter((behind > 0).then_some(ShardBacklog { priority_key, count: behind, oldest: None }));
-        let offer = OfferTasks { tasks, backlog, shard_id: id, cell: id, tenure, ..Default::default() };
+        let offer = OfferTasks { tasks, backlog, shard_id: id, cell: id, tenure, was_held, ..Default::default() };
         let partition = PartitionKey { task_queue: queue.into(), ..key(WF, false) };
         let Ok(Response::Offer(answer)) = bed.call(partition, Request::Offer(offer)).await else { panic!() };
         answer
@@ -74,6 +75,23 @@ async fn shards_get_room_in_the_order_in_which_they_came() {
             take(&bed).await;
             assert_eq!(demanded(&bed).await, [(next, 1)]);
         }
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_partition_demands_of_shards_that_were_held_only_what_it_needs() {
+    with_config(Config::default(), |bed| async move {
+        assert_eq!(shard(&bed, 0).gets(0..0, 500).await, (0, false), "there is room");
+        let held = |id| Shard { was_held: true, ..shard(&bed, id) };
+        for id in 1..20 {
+            assert_eq!(held(id).gets(0..0, 500).await, (0, true));
+        }
+        assert_eq!(demanded(&bed).await, [(1, 32)]);
+        assert_eq!(shard(&bed, 1).gets(0..32, 468).await, (32, true));
+        assert!(demanded(&bed).await.iter().map(|(_, room)| room).sum::<u32>() < 32);
+        assert_eq!(backlog(&bed).await, 20 * 500);
+        assert_eq!(held(19).gets(0..0, 0).await, (0, false), "it has nothing left");
     })
     .await;
 }
