@@ -3,6 +3,7 @@
 import sys
 from collections.abc import Callable
 from functools import partial
+from operator import itemgetter
 from statistics import median
 from typing import TypeVar
 
@@ -60,8 +61,9 @@ def compare(pairs: int, title: str, ours: Callable[[], dict], name: str, other: 
     tell(take_turns(pairs, ours, other), title, name, FIGURES)
 
 
-def tell(runs: list[tuple[dict, dict]], title: str, name: str, figures: dict[str, Callable[[dict], float]]) -> None:
-    """Prints the medians of what both report, and of the ratios."""
+def tell(runs: list[tuple[dict, dict]], title: str, name: str, figures: dict[str, Callable[[dict], float]] | None = None) -> None:
+    """Prints the medians of what both report, and of the ratios. Without `figures`, of all that is in the reports."""
+    figures = figures or {figure: itemgetter(figure) for figure in runs[0][0]}
     cells = {}
     for figure_name, figure in figures.items():
         columns = [[figure(report) for report in column] for column in zip(*runs)]

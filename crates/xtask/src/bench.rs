@@ -62,10 +62,14 @@ pub(crate) enum Part {
     Queues,
     /// Workers that come back for a few tasks, among a million of other queues.
     Demands,
+    /// A few tasks that are lost with a node, or end, among a million that wait.
+    Losses,
     /// Thousands of namespaces, each with settings and queues of its own.
     Tenants,
     /// Finding a few executions among millions.
     Lookups,
+    /// Lists of an archive in a directory.
+    Archives,
     /// Thousands of connections or large messages at once.
     Crowds,
     /// Very many queries, updates and lists that wait, each for something large.
@@ -133,7 +137,10 @@ pub(crate) fn bench(parts: &[Part], pairs: u32, binary: Option<PathBuf>) -> Resu
         shell::say(&format!("\n== {part:?}, after {begun}"));
         writeln!(page, "\n## {part:?}")?;
         let (script, argument) = prepare(*part)?;
-        let needs_sdk = matches!(part, Part::Callers | Part::Chains | Part::Lookups | Part::Searches | Part::Tenants);
+        let needs_sdk = matches!(
+            part,
+            Part::Archives | Part::Callers | Part::Chains | Part::Lookups | Part::Searches | Part::Tenants
+        );
         let mut python = Command::new(if needs_sdk { e2e::python_environment()? } else { "python3".into() });
         python.arg(shell::root().join("e2e/python").join(script)).arg(&binary).arg(pairs.to_string()).args(argument);
         shell::run(python.current_dir(&charts).env("BENCH_TABLES", &tables))?;
@@ -184,8 +191,10 @@ fn prepare(part: Part) -> Result<(&'static str, Option<OsString>)> {
         Part::Resumption => ("resumption.py", None),
         Part::Queues => ("queues.py", None),
         Part::Demands => ("demands.py", None),
+        Part::Losses => ("losses.py", None),
         Part::Tenants => ("tenants.py", None),
         Part::Lookups => ("lookups.py", None),
+        Part::Archives => ("archives.py", None),
         Part::Crowds => ("crowds.py", None),
         Part::Callers => ("callers.py", None),
         Part::Pages => ("pages.py", None),
