@@ -121,7 +121,7 @@ mod tests {
     use base::SeededEntropy;
 
     use super::*;
-    use crate::directory::Directory;
+    use crate::directory::{Directory, NAMES_AT_ONCE};
     use crate::{Archives, MemoryStore};
 
     const BEGIN: u64 = 1_700_000_000_000_000_000;
@@ -176,6 +176,23 @@ mod tests {
     async fn the_newest_come_first_whatever_the_store() {
         check(archive(MemoryStore::default())).await;
         check(in_directory(&tempfile::tempdir().expect("a directory"))).await;
+    }
+
+    #[tokio::test]
+    async fn a_list_goes_on_behind_the_names_that_a_directory_gives_at_once() {
+        let folder = tempfile::tempdir().expect("a directory");
+        let archive = in_directory(&folder);
+        write_fifty(&archive, 1).await;
+        let places: Vec<_> =
+            (0..NAMES_AT_ONCE as u64 + 70).rev().map(|number| place_of(BEGIN + number) + "-run").collect();
+        // The archive would sync each.
+        for place in &places {
+            std::fs::write(folder.path().join("not/yet/deep/er/ns/closed").join(place), "").expect("written");
+        }
+        let mut list = archive.list_closed("ns", "").await.expect("begun");
+        for expected in places.chunks(1000).chain([&[][..]]) {
+            assert!(list.next_places(1000).await.expect("listed") == expected);
+        }
     }
 
     #[tokio::test]

@@ -18,7 +18,7 @@ use crate::store::{Part, Store, StoreError, Upload};
 /// No name of an object begins like that of a file that is being written.
 const UNFINISHED: char = '.';
 /// A file system lists in no order, so the first name costs all. A list gets so many for that, which are 3 MB.
-const NAMES_AT_ONCE: usize = 32_768;
+pub(crate) const NAMES_AT_ONCE: usize = 32_768;
 
 pub(crate) struct Directory {
     root: PathBuf,
