@@ -39,16 +39,12 @@ impl Line {
         self.first().is_some_and(|first| first <= rank)
     }
 
-    pub(super) fn has_grant(&self, shard: u32) -> bool {
-        self.grants.iter().any(|grant| grant.shard == shard)
+    /// For how many tasks the shard has a grant.
+    pub(super) fn granted(&self, shard: u32) -> Option<usize> {
+        self.grants.iter().find(|grant| grant.shard == shard).map(|grant| grant.tasks)
     }
 
-    /// For how many tasks it was; 0 without one.
-    pub(super) fn take_grant(&mut self, shard: u32) -> usize {
-        self.grants.extract_if(.., |grant| grant.shard == shard).map(|grant| grant.tasks).sum()
-    }
-
-    /// Who is in line for that rank keeps his place.
+    /// Who is in line for that rank keeps his place. A grant ends.
     pub(super) fn join(&mut self, shard: u32, rank: Rank) {
         if !self.waiting.contains(&(rank, shard)) {
             self.leave(shard);
@@ -58,7 +54,7 @@ impl Line {
 
     pub(super) fn leave(&mut self, shard: u32) {
         self.waiting.retain(|(_, other)| *other != shard);
-        self.take_grant(shard);
+        self.grants.retain(|grant| grant.shard != shard);
     }
 
     /// The first shard and its part of `room`, if that is `tasks_min` at least.

@@ -58,8 +58,12 @@ impl Room {
 
 impl Slot {
     /// A sticky queue that nobody polls sends its tasks back at once.
+    fn is_polled(&self, key: &Key, now: Duration) -> bool {
+        key.sticky || self.matcher.polled_within(POLLED, now)
+    }
+
     fn window(&self, key: &Key, windows: Windows, now: Duration) -> usize {
-        if key.sticky || self.matcher.polled_within(POLLED, now) { windows.polled } else { windows.unpolled }
+        if self.is_polled(key, now) { windows.polled } else { windows.unpolled }
     }
 
     fn room(&self, key: &Key, rank: Rank, windows: Windows, now: Duration) -> usize {
@@ -79,9 +83,13 @@ impl Slot {
     }
 
     /// Gives room to those in line, for about as many tasks as were taken lately: a shard may have to read many
-    /// rows for each demand.
+    /// rows for each demand. A queue without workers and without tasks here makes none. With tasks it does, or the next
+    /// poll would get those before more urgent ones.
     pub(super) fn demand(&mut self, key: &Key, windows: Windows, leases: &mut Leases, now: Duration) {
         while let Some(rank) = self.line.first() {
+            if self.matcher.tasks() == 0 && !self.is_polled(key, now) {
+                return;
+            }
             let window = self.window(key, windows, now);
             let wanted = self.dispatched.lately(rank, now).max(DEMANDED_MIN).min(window);
             let tasks_min = (wanted / 4).clamp(1, DEMANDED_MIN);
@@ -134,7 +142,7 @@ impl State {
         }
         let backlog = backlog_of(&offer);
         // Its demand is on the way, or it has yet to find its tasks.
-        let keeps_grant = is_empty && !backlog.is_empty() && slot.line.has_grant(offer.shard_id);
+        let keeps_grant = is_empty && !backlog.is_empty() && slot.line.granted(offer.shard_id).is_some();
         if !keeps_grant {
             let next = backlog.keys().next().copied().filter(|_| can_be_held(&offer));
             answer.is_held = slot.hold(key, &offer, next, windows, now);
@@ -153,9 +161,9 @@ impl State {
 
     /// Takes tasks from the front of the offer, and says how many.
     fn accept(&mut self, key: &Key, offer: &mut OfferTasks, effects: &mut Vec<Effects>, now: Duration) -> u32 {
-        let Some(slot) = self.partitions.get_mut(key).filter(|_| !offer.tasks.is_empty()) else { return 0 };
-        // Who cannot stand in line would never get a turn.
-        let granted = if can_be_held(offer) { slot.line.take_grant(offer.shard_id) } else { usize::MAX };
+        let Some(slot) = self.partitions.get(key).filter(|_| !offer.tasks.is_empty()) else { return 0 };
+        // Who cannot stand in line would never get a turn. The grant stays meanwhile, or its room would be given again.
+        let granted = if can_be_held(offer) { slot.line.granted(offer.shard_id).unwrap_or(0) } else { usize::MAX };
         let mut tasks = std::mem::take(&mut offer.tasks).into_iter().peekable();
         let mut accepted = 0;
         while let Some(task) = tasks.next_if(|task| self.takes(key, task, (accepted as usize) < granted, now)) {

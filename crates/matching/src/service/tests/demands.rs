@@ -87,11 +87,40 @@ async fn a_new_partition_demands_of_shards_that_were_held_only_what_it_needs() {
         for id in 1..20 {
             assert_eq!(held(id).gets(0..0, 500).await, (0, true));
         }
+        assert_eq!(demanded(&bed).await, [], "nobody polls");
+        let poll = bed.poll(WF, false, "a").await;
+        assert_eq!(demanded(&bed).await, [(1, 8), (2, 8), (3, 8), (4, 8)]);
+        for id in 1..=4 {
+            assert_eq!(shard(&bed, id).gets(0..8, 492).await, (8, true));
+        }
+        assert_eq!(answer(poll).await, "1-0");
+        assert_eq!(demanded(&bed).await, []);
+        assert_eq!(backlog(&bed).await, 20 * 500 - 1);
+        assert_eq!(held(19).gets(0..0, 0).await, (0, false), "it has nothing left");
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_room_of_a_grant_is_not_given_again_while_its_tasks_are_accepted() {
+    with_config(Config::default(), |bed| async move {
+        let _poll = bed.poll(WF, false, "a").await;
+        for id in [1, 2] {
+            Shard { was_held: true, ..shard(&bed, id) }.offer(0..0, 500).await;
+        }
         assert_eq!(demanded(&bed).await, [(1, 32)]);
         assert_eq!(shard(&bed, 1).gets(0..32, 468).await, (32, true));
-        assert!(demanded(&bed).await.iter().map(|(_, room)| room).sum::<u32>() < 32);
-        assert_eq!(backlog(&bed).await, 20 * 500);
-        assert_eq!(held(19).gets(0..0, 0).await, (0, false), "it has nothing left");
+        assert_eq!(demanded(&bed).await, []);
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn urgent_tasks_are_demanded_before_any_poll_if_others_are_at_hand() {
+    with_config(Config::default(), |bed| async move {
+        shard(&bed, 1).offer(0..1, 0).await;
+        Shard { priority_key: 1, was_held: true, ..shard(&bed, 2) }.offer(0..0, 5).await;
+        assert_eq!(demanded(&bed).await, [(2, 32)]);
     })
     .await;
 }
