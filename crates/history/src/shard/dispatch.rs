@@ -7,7 +7,7 @@
 //!                        └──── scan of PENDING rows ◀── too many to keep, new leader
 //! ```
 //! One offer per partition is under way at a time (`offers.rs`), so tasks keep their order: by priority,
-//! then by age. What matching refuses waits here, and beyond a bound in the PENDING rows only.
+//! then by age, and recalled ones first. What matching refuses waits here, and beyond a bound in the PENDING rows only.
 //! No queue may fill the room: at the bound, the longest leave the newest of their tasks to the
 //! rows, and their runs leave the cache. Those that matching holds back leave all if need be: queues without workers never
 //! hold up another. Once they have lost half of what they kept they are refilled: rows are read until they have as much again (`refills.rs`).
@@ -43,7 +43,7 @@ use self::deserted::{Deserted, for_normal_queue};
 use self::losses::Losses;
 use self::offers::Offered;
 use self::queue::{Place, Queue};
-use self::refills::Refilling;
+use self::refills::{Refilling, Sieve};
 pub(super) use self::task::{QueueKey, reference};
 use self::task::{TaskKey, Waiting};
 use crate::run::RunKey;
@@ -55,7 +55,7 @@ const QUEUES_PER_TASK: usize = 8;
 const REVIEW_OF_DORMANT: Duration = Duration::from_secs(60);
 /// The same for a task that found no room, whatever its queue.
 const REVIEW_OF_OVERFLOW: Duration = Duration::from_secs(1);
-/// A recalled task has the number of its acceptance as its place, and so goes before all that were never accepted.
+/// The places of new tasks begin here. A recalled one has the number of its acceptance as its place, and so goes before them.
 const PLACES_OF_RECALLED: u64 = u64::MAX / 2;
 
 /// A row that is read looks its queue up several times. Their order does not depend on the hash: a run of the loop is reproducible.
@@ -93,6 +93,7 @@ pub(super) struct Dispatch {
     /// Queues that have got a first task to offer since offers were made.
     begun: usize,
     last_place: u64,
+    /// Matching has accepted so many: each task has its number.
     last_accepted: u64,
     /// There was no room for a task whose queue was not cut.
     overflowed: bool,
@@ -103,8 +104,8 @@ pub(super) struct Dispatch {
     refilling: ByQueue<Refilling>,
     /// The same for those that have come to want more during the pass.
     guests: ByQueue<Refilling>,
-    /// The pass of the search is a fetch, or the last one was.
-    is_fetching: bool,
+    /// Of the fetch that is under way, or was the last pass.
+    sieve: Option<Sieve>,
     /// Runs of which a task was left to the rows, since the last time that this was asked.
     left: Vec<RunKey>,
     census: Census,
@@ -133,7 +134,7 @@ impl Dispatch {
             wanting: Queues::default(),
             refilling: ByQueue::default(),
             guests: ByQueue::default(),
-            is_fetching: false,
+            sieve: None,
             left: Vec::new(),
             census: Census::default(),
             deserted: Deserted::default(),
@@ -186,7 +187,7 @@ impl Dispatch {
 
     /// Should the task stay in the rows, it is added again. Says whether it was counted.
     fn uncount(&mut self, queue: &Arc<QueueKey>, task: &Waiting) -> bool {
-        if self.is_fetching { self.census.subtract(queue, task) } else { self.census.find(queue, task) }
+        if self.is_fetching() { self.census.subtract(queue, task) } else { self.census.find(queue, task) }
     }
 
     /// Whether rows have to wait for an answer of matching: until then nobody knows which queues may give way to theirs.

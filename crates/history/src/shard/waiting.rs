@@ -89,11 +89,15 @@ impl Leader {
             return Ok(Remains::Flood);
         }
         let (full_piece, is_glance) = (self.search.rows_of_full_piece(), self.search.is_glancing());
+        // All is read again when the adoption window ends. Only a small backlog is worth that, to be counted meanwhile.
+        if self.search.skipped() >= tasks_max && !is_glance {
+            return Ok(Remains::Nothing);
+        }
         let Some(rows) = self.search.slice(&*self.context.kv)? else { return Ok(Remains::Nothing) };
         let remains = if rows.len() >= full_piece { Remains::Flood } else { Remains::Cells };
         let (mut loaded, piece) = (0, self.toll.begin_piece());
         for (used, (key, value)) in rows.into_iter().enumerate() {
-            if is_glance && pending::lists_tasks(&value) {
+            if is_glance && pending::lists_tasks(&value) || self.dispatch.fetch_passes_row(&value) {
                 continue;
             }
             if !self.dispatch.is_refilling() && self.search.end_refill_at(&key) {
@@ -113,7 +117,7 @@ impl Leader {
         if self.search.is_idle() && is_glance {
             self.want(Aim::All);
         } else if self.search.is_idle() {
-            self.dispatch.found_all(self.search.has_skipped_some());
+            self.dispatch.found_all(self.search.skipped() > 0);
         }
         Ok(if self.search.is_under_way() { remains } else { Remains::Nothing })
     }

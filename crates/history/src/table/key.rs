@@ -55,13 +55,13 @@ pub(crate) fn put_id(key: &mut Vec<u8>, id: &str) {
 }
 
 /// Takes an id from the front of what is left of a key.
-pub(crate) fn take_id(rest: &mut &[u8]) -> Option<String> {
+pub(crate) fn take_id<Id: for<'a> From<&'a str>>(rest: &mut &[u8]) -> Option<Id> {
     match take_raw_id(rest)? {
         (UUID, bytes) => {
             let uuid = uuid::Uuid::from_slice(bytes).ok()?;
-            Some(uuid.hyphenated().encode_lower(&mut uuid::Uuid::encode_buffer()).to_owned())
+            Some(Id::from(uuid.hyphenated().encode_lower(&mut uuid::Uuid::encode_buffer())))
         }
-        (_, bytes) => String::from_utf8(bytes.to_vec()).ok(),
+        (_, bytes) => str::from_utf8(bytes).ok().map(Id::from),
     }
 }
 
@@ -99,9 +99,7 @@ pub(crate) fn put_run(key: &mut Vec<u8>, run: &RunKey) {
 }
 
 pub(crate) fn take_run(cell: Cell, rest: &mut &[u8]) -> Option<RunKey> {
-    let namespace_id = take_id(rest)?.into();
-    let workflow_id = take_id(rest)?.into();
-    let run_id = take_id(rest)?.into();
+    let (namespace_id, workflow_id, run_id) = (take_id(rest)?, take_id(rest)?, take_id(rest)?);
     Some(RunKey::new(WorkflowKey { cell, namespace_id, workflow_id }, run_id))
 }
 

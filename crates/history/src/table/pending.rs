@@ -58,6 +58,22 @@ pub(crate) fn tasks(value: &[u8]) -> Result<Option<Vec<Task>>, DecodeError> {
     Ok((!tasks.is_empty()).then(|| tasks.into_iter().map(from_row).collect()))
 }
 
+/// Looks into rows that list one task, as most of a backlog do, without asking for memory.
+#[derive(Default)]
+pub(crate) struct Peek(PendingTask);
+
+impl Peek {
+    /// The name of its queue. None of a sticky task, and of any other row.
+    pub(crate) fn queue(&mut self, value: &[u8]) -> Option<&str> {
+        /// Field 1, which has a length.
+        const TASK: u8 = 1 << 3 | 2;
+        let (Self(task), mut rest) = (self, value.strip_prefix(&[TASK])?);
+        task.clear();
+        task.merge_length_delimited(&mut rest).ok()?;
+        (rest.is_empty() && task.normal_queue.is_empty()).then_some(&task.task_queue)
+    }
+}
+
 fn to_row(task: &Task) -> Option<PendingTask> {
     let (mut row, priority) = match task {
         Task::Workflow(task) => {

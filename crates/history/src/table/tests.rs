@@ -152,6 +152,21 @@ proptest! {
     }
 
     #[test]
+    fn a_peek_tells_the_queue_of_one_task_that_is_not_sticky(
+        rows in proptest::collection::vec(proptest::collection::vec(task(), 0..3), 1..4)
+    ) {
+        let mut peek = pending::Peek::default();
+        for tasks in rows {
+            let expected = match &tasks[..] {
+                [Task::Workflow(task)] if task.normal_queue.is_none() => Some(task.task_queue.as_str()),
+                [Task::Activity(task)] => Some(task.task_queue.as_str()),
+                _ => None,
+            };
+            prop_assert_eq!(peek.queue(&pending::encode(&tasks)), expected);
+        }
+    }
+
+    #[test]
     fn a_pending_run_comes_back(run in run()) {
         prop_assert_eq!(pending::decode(&pending::key(&run)), Some(run));
     }

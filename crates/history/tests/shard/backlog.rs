@@ -298,6 +298,19 @@ fn tasks_that_were_under_way_wait_for_no_round_over_a_backlog() {
 }
 
 #[test]
+fn a_new_leader_reads_a_backlog_once() {
+    let mut world = with_long_backlog(&[QUEUE]);
+    world.config.adoption_window = Duration::from_secs(1);
+    let before = rows_of_rounds(&world);
+    world.live(async |life| {
+        life.matching.limit(1);
+        assert_eq!(counted(life).await, LONG_BACKLOG);
+    });
+    let rows = rows_of_rounds(&world) - before;
+    assert!((LONG_BACKLOG..LONG_BACKLOG * 5 / 4).contains(&rows), "{rows}");
+}
+
+#[test]
 fn a_glance_passes_over_a_backlog() {
     let world = with_long_backlog(&[QUEUE]);
     let before = rows_of_rounds(&world);

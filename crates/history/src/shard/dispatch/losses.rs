@@ -1,7 +1,7 @@
 //! Tasks that a partition had accepted and has no more.
 //!
 //! The shard knows which they are, but not whether they are still wanted. So their runs are *recalled*, one after the other, and
-//! no other row is read. Meanwhile they stay outstanding: a search that comes by leaves them alone. See `docs/rfd/0057-recalls.md`.
+//! no other row is read for that. Meanwhile they stay outstanding: a search that comes by leaves them alone. See `docs/rfd/0057-recalls.md`.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::mem;

@@ -18,6 +18,7 @@ use super::{Dispatch, QueueKey};
 use crate::run::RunKey;
 use crate::shard::waiting::{Aim, Course, Round};
 use crate::table::cells::CellSet;
+use crate::table::pending::Peek;
 
 /// A queue whose rows are being read, as it was before. Meanwhile it takes all that comes.
 pub(super) struct Refilling {
@@ -38,6 +39,13 @@ impl Refilling {
         queue.cut = Some(self.cut.and(queue.cut));
         queue.cells.insert_all(&self.cells);
     }
+}
+
+/// Tells the rows that are of no use to a fetch, by far the most, before their keys are decoded.
+pub(super) struct Sieve {
+    /// Of the queues that are fetched, whatever their namespace.
+    names: foldhash::HashSet<String>,
+    peek: Peek,
 }
 
 impl Dispatch {
@@ -63,7 +71,7 @@ impl Dispatch {
     fn plan_fetch(&mut self, room: usize) -> Option<CellSet> {
         let counted = self.wanting.iter().map(|key| (key, self.census.tasks(key)));
         let (short, long): (Vec<_>, Vec<_>) = counted.partition(|(_, tasks)| *tasks <= room as u64);
-        let is_turn_of_long = self.is_fetching && !long.is_empty();
+        let is_turn_of_long = self.is_fetching() && !long.is_empty();
         if short.is_empty() || is_turn_of_long || short.iter().map(|(_, tasks)| tasks).sum::<u64>() > room as u64 {
             return None;
         }
@@ -97,7 +105,7 @@ impl Dispatch {
 
     /// Those that want more become guests of the pass that is under way. A fetch is short, and has none.
     pub(in crate::shard) fn invite(&mut self, tasks_max: usize) {
-        if self.is_fetching || self.wanting.is_empty() {
+        if self.is_fetching() || self.wanting.is_empty() {
             return;
         }
         let share = self.share_of_dry(self.wanting.len() + self.guests.len(), tasks_max);
@@ -130,16 +138,31 @@ impl Dispatch {
 
     /// A pass of the search begins.
     pub(in crate::shard) fn begin(&mut self, course: Course) {
-        self.is_fetching = course == Course::Aside;
+        self.sieve = (course == Course::Aside).then(|| Sieve {
+            names: self.refilling.keys().map(|key| key.task_queue.clone()).collect(),
+            peek: Peek::default(),
+        });
         if course == Course::FromFirst {
             self.census.end(Round::Partial);
         }
     }
 
-    /// The task is of another queue, as most are that share a cell. A sticky one may have been left under either of its names.
+    /// The pass of the search is a fetch, or the last one was.
+    pub(super) fn is_fetching(&self) -> bool {
+        self.sieve.is_some()
+    }
+
+    /// The row has a task of another queue, and nothing else. It loses its list with any write to its run.
+    pub(in crate::shard) fn fetch_passes_row(&mut self, row: &[u8]) -> bool {
+        self.sieve
+            .as_mut()
+            .is_some_and(|Sieve { names, peek }| peek.queue(row).is_some_and(|name| !names.contains(name)))
+    }
+
+    /// The task is of another queue. A sticky one may have been left under either of its names.
     pub(super) fn is_passed_by_fetch(&self, run: &RunKey, task: &Task) -> bool {
         let is_of_another = |key: QueueKey| !key.is_sticky && !self.refilling.contains_key(&key);
-        self.is_fetching && is_of_another(QueueKey::of(run, task))
+        self.is_fetching() && is_of_another(QueueKey::of(run, task))
     }
 
     /// A task of the queue was found. If that makes enough, the rest stays in the rows.
@@ -172,7 +195,7 @@ impl Dispatch {
             return;
         }
         let is_cut = |key: &QueueKey| self.queues.get(key).is_some_and(|queue| queue.cut.is_some());
-        if self.is_fetching {
+        if self.is_fetching() {
             for key in refilled.filter(|key| !is_cut(key)) {
                 self.census.remove(&key);
                 self.ready.insert(key);

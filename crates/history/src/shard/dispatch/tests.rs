@@ -10,6 +10,7 @@ use super::*;
 use crate::run::WorkflowKey;
 use crate::shard::waiting::{Aim, Course, Round};
 use crate::table::cells::CellSet;
+use crate::table::pending;
 
 pub(super) fn task(queue: &str, number: i64) -> (RunKey, Task) {
     let task = ActivityTaskRef {
@@ -158,6 +159,20 @@ fn short_queues_are_fetched_from_their_cells_and_counted_anew() {
         ["a", "b", "other"].map(|name| (waiting(&dispatch, name).len(), dispatch.census.tasks(&key(&dispatch, name))));
     assert_eq!(counts, [(2, 0), (5, 0), (0, 2)]);
     assert_eq!(dispatch.take_overflow(16), None);
+}
+
+#[test]
+fn only_a_fetch_passes_rows_and_only_those_that_list_a_task_of_another_queue() {
+    let mut dispatch = Dispatch::new(1);
+    make_dormant(&mut dispatch, "a", 0..3);
+    demand(&mut dispatch, "a");
+    assert_eq!(dispatch.take_overflow(16), Some(Aim::Fetch(cells(0..3))));
+    let row = |queues: &[&str]| pending::encode(&queues.iter().map(|queue| task(queue, 1).1).collect::<Vec<_>>());
+    let rows = [row(&["b"]), row(&["a"]), row(&["b", "a"]), row(&[])];
+    for (course, expected) in [(Course::Aside, [true, false, false, false]), (Course::Onward, [false; 4])] {
+        dispatch.begin(course);
+        assert_eq!(rows.each_ref().map(|row| dispatch.fetch_passes_row(row)), expected);
+    }
 }
 
 #[test]

@@ -64,23 +64,15 @@ pub(in crate::shard) struct Search {
     wanted: Option<(Aim, u64)>,
     /// Where the last refill has ended.
     cursor: Option<Bytes>,
-    /// Tasks were left in the rows, since workers might have had them.
-    has_skipped_some: bool,
+    /// So many tasks were left in the rows, since workers might have had them.
+    skipped: usize,
     /// Since the first cell each piece has begun where the one before had ended.
     is_unbroken: bool,
 }
 
 impl Search {
     pub(in crate::shard) fn new(cells: CellRange, glance_bytes: u64) -> Self {
-        Self {
-            cells,
-            glance_bytes,
-            pass: None,
-            wanted: None,
-            cursor: None,
-            has_skipped_some: false,
-            is_unbroken: false,
-        }
+        Self { cells, glance_bytes, pass: None, wanted: None, cursor: None, skipped: 0, is_unbroken: false }
     }
 
     /// Only a glance may take the place of what is wanted or under way: all rows are read after it.
@@ -106,17 +98,17 @@ impl Search {
         self.pass.as_ref().is_some_and(|pass| pass.aim == Aim::Glance)
     }
 
-    pub(super) fn has_skipped_some(&self) -> bool {
-        self.has_skipped_some
+    pub(super) fn skipped(&self) -> usize {
+        self.skipped
     }
 
     /// Tasks were skipped, and no pass is wanted yet that would find them.
     pub(in crate::shard) fn owes_a_pass(&self) -> bool {
-        self.has_skipped_some && self.wanted.is_none()
+        self.skipped > 0 && self.wanted.is_none()
     }
 
     pub(super) fn skip(&mut self) {
-        self.has_skipped_some = true;
+        self.skipped += 1;
     }
 
     /// Begins what is wanted.
@@ -133,7 +125,9 @@ impl Search {
             (Aim::Fetch(cells), _) => (scan, course) = (CellScan::among(self.cells, cells.clone()), Course::Aside),
             (Aim::Refill | Aim::All, _) => {}
         }
-        self.has_skipped_some &= aim != Aim::Glance;
+        if aim == Aim::Glance {
+            self.skipped = 0;
+        }
         self.is_unbroken |= course == Course::FromFirst;
         self.pass = Some(Pass { is_to_end: aim != Aim::Glance, aim, scan, rest });
         Some(course)
@@ -197,7 +191,7 @@ mod tests {
         assert!(search.end_refill_at(&pending::range(Cell::new(2).unwrap()).0.into()));
         assert_eq!(begin(&mut search, Aim::Fetch([3].into_iter().collect())), Some(Course::Aside));
         search.slice(&kv).unwrap();
-        assert_eq!((search.advance(), search.is_idle(), search.has_skipped_some()), (None, true, true));
+        assert_eq!((search.advance(), search.is_idle(), search.skipped()), (None, true, 1));
         assert_eq!(begin(&mut search, Aim::Refill), Some(Course::Onward));
         search.slice(&kv).unwrap();
         assert_eq!(search.advance(), Some(Round::Whole));
