@@ -2,7 +2,8 @@
 
     python3 e2e/python/losses.py BINARY [PAIRS [BEFORE [ROW]...]]
 
-node   one of three is killed, and comes back; told is the CPU until all are quiet. Each time a third of the 100 queues gets another owner
+node   one of three is killed, and comes back; told is the CPU until all are quiet. Each time a third of the 100 queues gets another owner.
+       Then workers come for all of them. At last the same happens under load; told is how much is done in the ten seconds after each
 ended  on one node some workflows of 1,000 queues are terminated each second; told is its CPU in a minute, which is one of the pairs
 
 It takes turns with the build BEFORE, or else with a quarter of the million.
@@ -15,8 +16,9 @@ import time
 import urllib.request
 from collections.abc import Callable, Iterator
 from functools import partial
+from types import SimpleNamespace
 
-from aging import NAME, Full, left_open
+from aging import NAME, WORK, Full, exactly, left_open
 from copies import copy_of, new_copy
 from loads import SPREADING_SECONDS, bench
 from processes import exact_cpu_seconds, settle
@@ -26,7 +28,9 @@ from turns import command_line, take_turns, tell
 
 TASKS = 1_000_000
 SHARDS = ("--shards", "64")
+QUEUES = ["--queues", "100"]
 AWAY, OTHERS = 3, [1, 2]
+TAKEN = 10_000
 PATIENCE_SECONDS = 120
 ENDED_EACH_SECOND = 5
 MINUTE_SECONDS = 60
@@ -34,38 +38,47 @@ MINUTE_SECONDS = 60
 Side = tuple[str, int]
 
 
-def cpu_until(cluster: Cluster, pids: list[int], is_over: Callable[[list[int]], bool]) -> float:
-    """Of which `is_over` gets the leaders. It counts from the start of those processes."""
-    deadline = time.monotonic() + PATIENCE_SECONDS
-    while not is_over([shard["leader"] for shard in cluster.shards(OTHERS[0])]):
+def cpu_until(cluster: Cluster, nodes: list[int]) -> float:
+    """Until those lead all shards, and are quiet. It counts from the start of their processes."""
+    deadline, pids = time.monotonic() + PATIENCE_SECONDS, [cluster.pid(node) for node in nodes]
+    while True:
+        leaders = [shard["leader"] for shard in cluster.shards(OTHERS[0])]
+        if set(leaders) == set(nodes) and (AWAY not in nodes or leaders.count(AWAY) >= len(leaders) // 3):
+            break
         assert time.monotonic() < deadline, "the leaders do not move"
         time.sleep(0.5)
     settle(pids)
     return exact_cpu_seconds(pids)
 
 
-def away_and_back(cluster: Cluster) -> dict:
-    others, command = [cluster.pid(node) for node in OTHERS], cluster.command_of(AWAY)
-    before = exact_cpu_seconds(others)
-    cluster.kill(AWAY)
-    away = cpu_until(cluster, others, lambda leaders: set(leaders) == set(OTHERS))
-    cluster.start(AWAY, command)
-    back = cpu_until(cluster, [*others, cluster.pid(AWAY)], lambda leaders: leaders.count(AWAY) >= len(leaders) // 3 > 0)
-    return {"killed: s of CPU": away - before, "back: s of CPU": back - away}
+def away_and_back(binary: str, cluster: Cluster) -> dict:
+    others = SimpleNamespace(addresses=[cluster.node(node)["grpc_address"] for node in OTHERS], pids=[cluster.pid(node) for node in OTHERS])
+    command, figures = cluster.command_of(AWAY), {}
+    events = {"killed": (partial(cluster.kill, AWAY), OTHERS), "back": (partial(cluster.start, AWAY, command), [*OTHERS, AWAY])}
+    for name, (happen, nodes) in events.items():
+        before = exact_cpu_seconds(others.pids)
+        happen()
+        figures[f"{name}: s of CPU"] = cpu_until(cluster, nodes) - before
+    figures["then taken a second"] = bench(binary, others, [*exactly(TAKEN, "drain", 200), *QUEUES, *NAME])["per_second"]
+    for name, (happen, nodes) in events.items():
+        happen()
+        figures[f"{name}: done a second"] = bench(binary, others, [*WORK, "--warmup", "0s", "--duration", "10s"])["per_second"]
+        cpu_until(cluster, nodes)
+    return figures
 
 
 @contextlib.contextmanager
 def full_cluster(binary: str, side: Side) -> Iterator[Cluster]:
     with Cluster(new_copy(side[0]), options=SHARDS) as cluster:
         time.sleep(SPREADING_SECONDS)
-        bench(binary, cluster, [*left_open(side[1]), "--queues", "100", "--verify-max", "0"])
+        bench(binary, cluster, [*left_open(side[1]), *QUEUES, "--verify-max", "0"])
         settle(cluster.pids)
         yield cluster
 
 
 def lost_node(binary: str, pairs: int, sides: list[Side]) -> list[tuple[dict, dict]]:
     with full_cluster(binary, sides[0]) as ours, full_cluster(binary, sides[1]) as other:
-        return take_turns(pairs, partial(away_and_back, ours), partial(away_and_back, other))
+        return take_turns(pairs, partial(away_and_back, binary, ours), partial(away_and_back, binary, other))
 
 
 def terminate(node: Full, number: int) -> None:
