@@ -198,7 +198,7 @@ hash that the client was shown; please report it.",
         lasts: "5m",
         query: "max by (job, namespace, taskqueue, task_type) (approximate_backlog_age_seconds) > 300",
         summary: "{{ $labels.task_type }} tasks of {{ $labels.taskqueue }} ({{ $labels.namespace }}) wait for {{ $value | humanizeDuration }}",
-        runbook: "There are too few workers for this queue, or none, or none of them is free. `temporal task-queue describe` shows who polls.",
+        runbook: "There are too few workers for this queue, or none, or none of them is free. `temporal task-queue describe` shows who polls. When the oldest tasks of a queue without workers end, its age may stay too high: for about ten minutes with a million tasks on a node.",
     },
     Alert {
         name: "PerpetuoNoWorkers",
