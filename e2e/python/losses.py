@@ -3,7 +3,7 @@
     python3 e2e/python/losses.py BINARY [PAIRS [BEFORE [ROW]...]]
 
 node   one of three is killed, and comes back; told is the CPU until all are quiet. Each time a third of the 100 queues gets another owner.
-       Then workers come for all of them. At last the same happens under load; told is how much is done in the ten seconds after each
+       Then workers come for all of them. At last both happen again, and a load begins at once; told is how much of it is done in ten seconds
 ended  on one node some workflows of 1,000 queues are terminated each second; told is its CPU in a minute, which is one of the pairs
 
 It takes turns with the build BEFORE, or else with a quarter of the million.
@@ -14,7 +14,7 @@ import itertools
 import tempfile
 import time
 import urllib.request
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from functools import partial
 from types import SimpleNamespace
 
