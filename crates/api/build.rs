@@ -4,7 +4,6 @@
 
 #![expect(clippy::disallowed_methods, reason = "cargo tells a build script everything through the environment")]
 
-use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -12,7 +11,8 @@ use std::{env, fs};
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use prost_reflect::{DescriptorPool, DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, Value};
+use footprint::generate::{self, Hints};
+use prost_reflect::{DescriptorPool, DynamicMessage, Value};
 use protox::Compiler;
 use protox::file::{ChainFileResolver, DescriptorSetFileResolver, GoogleFileResolver, IncludeFileResolver};
 
@@ -114,56 +114,12 @@ fn method_table(pool: &DescriptorPool) -> String {
     code
 }
 
-/// The fields of each request and of all that it can hold. Those of requests come first, in the order of `METHODS`.
+/// Those of requests come first, in the order of `METHODS`, and then that of a worker's heartbeat.
 fn shape_table(pool: &DescriptorPool) -> String {
     let services = SERVICES.map(|name| pool.get_service_by_name(name).expect("the descriptor set has the service"));
-    let mut messages: Vec<_> = services.iter().flat_map(|service| service.methods()).map(|rpc| rpc.input()).collect();
-    let (mut places, mut code, mut next) = (BTreeMap::new(), String::from("const SHAPES: &[&[Field]] = &[\n"), 0);
-    while let Some(message) = messages.get(next).cloned() {
-        next += 1;
-        let mut place = |inner: MessageDescriptor| {
-            *places.entry(inner.full_name().to_owned()).or_insert_with(|| {
-                messages.push(inner);
-                messages.len() - 1
-            })
-        };
-        let fields = message.fields().filter_map(|field| {
-            let holds = match (field.kind(), ENCODED.iter().find(|(name, _)| *name == field.full_name())) {
-                (Kind::Message(inner), _) => format!("Message({})", place(inner)),
-                (_, Some((_, names))) => {
-                    let inner = names.iter().map(|name| pool.get_message_by_name(name).expect("a message"));
-                    format!("Encoded(&{:?})", inner.map(&mut place).collect::<Vec<_>>())
-                }
-                (Kind::String | Kind::Bytes, None) if field.is_list() => "Bytes".to_owned(),
-                _ => return None,
-            };
-            Some(format!("Field {{ number: {}, room: {}, holds: Holds::{holds} }}", field.number(), room(&field)))
-        });
-        writeln!(code, "    &[{}],", fields.collect::<Vec<_>>().join(", ")).expect("writing to a string");
-    }
-    code + "];\n"
-}
-
-/// What one value of the field takes beside the message that has it, as `prost` makes them.
-fn room(field: &FieldDescriptor) -> String {
-    let (kind, key) = match field.kind() {
-        Kind::Message(entry) if field.is_map() => (entry.map_entry_value_field().kind(), " + size_of::<String>()"),
-        kind if field.is_list() || kind.as_message() == Some(field.parent_message()) => (kind, ""),
-        _ => return "0".to_owned(),
-    };
-    let Kind::Message(message) = kind else { return format!("size_of::<String>(){key}") };
-    // A message within another is in a module of that one's name.
-    let (modules, name) = message.full_name().rsplit_once('.').expect("it is in a package");
-    let mut path = String::new();
-    for letter in
-        modules.replace("google.protobuf", "prost_types").replace("temporal.", "temporalio_protos.temporal.").chars()
-    {
-        if letter.is_ascii_uppercase() && !path.ends_with('.') {
-            path.push('_');
-        }
-        path.push(letter.to_ascii_lowercase());
-    }
-    format!("size_of::<::{}::{name}>(){key}", path.replace('.', "::"))
+    let requests = services.iter().flat_map(|service| service.methods()).map(|rpc| rpc.input());
+    let heartbeat = pool.get_message_by_name("temporal.api.worker.v1.WorkerHeartbeat").expect("a message");
+    generate::shapes(requests.chain([heartbeat]).collect(), &Hints { encoded: &ENCODED, ..Hints::default() })
 }
 
 /// The `.proto` files that `temporalio-protos` was built from. Its descriptor set has no

@@ -1,84 +1,27 @@
-//! How much memory a request takes when it is decoded, told without decoding it. An empty command is two bytes on the wire and
-//! more than a thousand in memory, so that the length of a request says little.
+//! How much memory what comes from outside takes when it is decoded.
 
-use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
+use prost::Message;
+use temporalio_protos::temporal::api::worker::v1::WorkerHeartbeat;
 
-/// Of messages within each other: as deep as `prost` decodes.
-pub const DEPTH_MAX: usize = 100;
-/// A list or a map has room for so many as soon as it has one.
-const FIRST_ROOM: usize = 4;
-
-/// One that may take more than its bytes.
-struct Field {
-    number: u32,
-    /// Bytes that each of its values takes outside of the message.
-    room: usize,
-    holds: Holds,
-}
-
-/// With places in `SHAPES`.
-enum Holds {
-    Bytes,
-    Message(usize),
-    /// Bytes that are decoded later, as one of these.
-    Encoded(&'static [usize]),
-}
+use crate::METHODS;
 
 include!(concat!(env!("OUT_DIR"), "/shapes.rs"));
 
-/// In bytes, about, of a request of the RPC at that place of [`METHODS`](crate::METHODS). Of a malformed one: until the decoder gives up.
+/// In bytes, about, of a request of the RPC at that place of [`METHODS`]. Of a malformed one: until the decoder gives up.
 #[must_use]
 pub fn footprint(method: usize, request: &[u8]) -> usize {
-    request.len() + Walk { rest: request, room: 0, is_request: true }.room_of(method)
+    SHAPES.footprint(method, request)
 }
 
-struct Walk<'a> {
-    rest: &'a [u8],
-    room: usize,
-    /// What is encoded within the encoded is left as it is.
-    is_request: bool,
-}
-
-impl Walk<'_> {
-    fn room_of(mut self, shape: usize) -> usize {
-        self.message(shape, 0, 0);
-        self.room
-    }
-
-    /// It ends where `behind` bytes are left. None: it is malformed.
-    ///
-    /// A field that reaches beyond the end of its message is gone through: the decoder does that, too, before it complains.
-    fn message(&mut self, shape: usize, behind: usize, depth: usize) -> Option<()> {
-        let mut last = 0;
-        while self.rest.len() > behind {
-            let (number, wire_type) = decode_key(&mut self.rest).ok()?;
-            let field = SHAPES[shape].iter().find(|field| field.number == number);
-            let (Some(field), WireType::LengthDelimited) = (field, wire_type) else {
-                skip_field(wire_type, number, &mut self.rest, DecodeContext::default()).ok()?;
-                continue;
-            };
-            let length = usize::try_from(decode_varint(&mut self.rest).ok()?).ok()?;
-            let (value, after) = self.rest.split_at_checked(length)?;
-            self.room += field.room * if std::mem::replace(&mut last, number) == number { 1 } else { FIRST_ROOM };
-            match field.holds {
-                Holds::Message(_) if depth == DEPTH_MAX => return None,
-                Holds::Message(inner) => self.message(inner, after.len(), depth + 1)?,
-                Holds::Encoded(shapes) if self.is_request => {
-                    let room_of = |shape: &usize| Walk { rest: value, room: 0, is_request: false }.room_of(*shape);
-                    self.room += shapes.iter().map(room_of).max()?;
-                }
-                Holds::Encoded(_) | Holds::Bytes => {}
-            }
-            self.rest = after;
-        }
-        (self.rest.len() == behind).then_some(())
-    }
+/// In bytes, about.
+#[must_use]
+pub fn heartbeat_footprint(heartbeat: &WorkerHeartbeat) -> usize {
+    size_of::<WorkerHeartbeat>() + SHAPES.footprint(METHODS.len(), &heartbeat.encode_to_vec())
 }
 
 #[cfg(test)]
 mod tests {
-    use prost::Message;
-    use prost::encoding::{encode_key, encode_varint};
+    use prost::encoding::{WireType, encode_key, encode_varint};
     use temporalio_protos::temporal::api::command::v1::Command;
     use temporalio_protos::temporal::api::common::v1::{Link, Payload};
     use temporalio_protos::temporal::api::failure::v1::Failure;
@@ -86,7 +29,6 @@ mod tests {
     use temporalio_protos::temporal::api::workflowservice::v1::RespondWorkflowTaskCompletedRequest;
 
     use super::*;
-    use crate::METHODS;
 
     fn field(number: u32, value: &[u8]) -> Vec<u8> {
         let mut encoded = Vec::new();

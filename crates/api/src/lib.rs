@@ -19,8 +19,9 @@ pub mod internal {
 
 const _: () = assert!(size_of::<internal::frame::Body>() <= 128, "it is moved often: box large kinds in `build.rs`");
 
+pub use self::footprint::{footprint, heartbeat_footprint};
+pub use ::footprint::DEPTH_MAX;
 pub use error::Error;
-pub use footprint::{DEPTH_MAX, footprint};
 pub use method::{DESCRIPTORS, HTTP_RULES, HttpRule, METHODS, Method, OPENAPI_V2_GZIP, OPENAPI_V3_GZIP};
 pub use raw::Raw;
 pub use status::{MESSAGE_BYTES_MAX, RESOURCE_EXHAUSTED_CAUSE_HEADER, RESOURCE_EXHAUSTED_SCOPE_HEADER, message_hash};

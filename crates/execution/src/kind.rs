@@ -64,6 +64,8 @@ pub trait Change: Sized {
     /// As it is stored. None: there are no rows any more.
     fn row(&self) -> Option<(u8, Bytes)>;
     fn of_row(key: u8, row: &[u8]) -> Option<Self>;
+    /// About how many bytes a state takes for that row.
+    fn footprint(key: u8, row: &[u8]) -> usize;
 }
 
 /// The `Change` of a `State`: its fields, each an `Arc` of a message, and the keys of their rows, never reused.
@@ -90,6 +92,13 @@ macro_rules! changes {
                 match key {
                     $($key => Some(Self::$name(std::sync::Arc::new(prost::Message::decode(row).ok()?))),)+
                     _ => None,
+                }
+            }
+
+            fn footprint(key: u8, row: &[u8]) -> usize {
+                match key {
+                    $($key => <$message as $crate::stored::Shaped>::footprint(row),)+
+                    _ => 0,
                 }
             }
         }

@@ -5,6 +5,18 @@
 use base::Timestamp;
 
 include!(concat!(env!("OUT_DIR"), "/perpetuo.execution.v1.rs"));
+include!(concat!(env!("OUT_DIR"), "/shapes.rs"));
+
+/// A message that is kept decoded.
+pub(crate) trait Shaped: Sized {
+    /// In `SHAPES`.
+    const PLACE: usize;
+
+    /// About how many bytes it takes in memory.
+    fn footprint(encoded: &[u8]) -> usize {
+        size_of::<Self>() + SHAPES.footprint(Self::PLACE, encoded)
+    }
+}
 
 /// A stored time; 0 is none.
 pub(crate) fn time(nanos: u64) -> Option<Timestamp> {

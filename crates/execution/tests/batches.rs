@@ -3,11 +3,14 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
+#[path = "support/memory.rs"]
+mod memory;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use base::Timestamp;
-use execution::batch::{Command, Errand, ErrandOutcome, ErrandRequest, Operation, Start, State};
+use execution::batch::{Change, Command, Errand, ErrandOutcome, ErrandRequest, Operation, Start, State};
 use execution::kind::{Change as _, Kind as _};
 use execution::{Limits, Rejection};
 use proptest::prelude::*;
@@ -79,8 +82,13 @@ impl World {
                 None => self.rows.clear(),
             }
         }
-        let mut read = State::default();
-        assert!(self.rows.iter().all(|(key, row)| read.read_row(*key, row)));
+        let footprints = self.rows.iter().map(|(key, row)| Change::footprint(*key, row));
+        // The list of a page has room to grow into.
+        let read = memory::within(80..=200, footprints, || {
+            let mut read = State::default();
+            assert!(self.rows.iter().all(|(key, row)| read.read_row(*key, row)));
+            read
+        });
         assert_eq!(read, self.state, "rows say what the state is");
         Ok(())
     }

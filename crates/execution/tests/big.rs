@@ -2,6 +2,9 @@
 //! Bytes are counted, not time: rows and events are all that a step writes. What it only looks at is counted in
 //! instructions, by `cargo xtask e2e counted`.
 
+#[path = "support/memory.rs"]
+mod memory;
+
 use std::collections::BTreeMap;
 
 use base::{RunId, Timestamp};
@@ -15,7 +18,9 @@ use execution::workflow::{
 use prost::Message;
 use temporalio_protos::temporal::api::command::v1::command::Attributes;
 use temporalio_protos::temporal::api::command::v1::{self as command, ScheduleActivityTaskCommandAttributes};
-use temporalio_protos::temporal::api::common::v1::{ActivityType, Payload, Payloads, WorkflowExecution, WorkflowType};
+use temporalio_protos::temporal::api::common::v1::{
+    ActivityType, Memo, Payload, Payloads, WorkflowExecution, WorkflowType,
+};
 use temporalio_protos::temporal::api::enums::v1::{CommandType, WorkflowExecutionStatus};
 use temporalio_protos::temporal::api::taskqueue::v1::TaskQueue;
 use temporalio_protos::temporal::api::workflowservice::v1 as wf;
@@ -138,7 +143,8 @@ impl Run {
     /// Rows of a leader that reads the run anew are as many as there are items, no more.
     fn reload(&mut self) {
         let rows: Vec<_> = self.rows.iter().map(|(key, row)| (key.clone(), row.clone())).collect();
-        let state = State::decode(&rows).expect("decodes");
+        let footprints = rows.iter().map(|(key, row)| key.footprint(row));
+        let state = memory::within(80..=120, footprints, || State::decode(&rows).expect("decodes"));
         assert!(state == self.state, "the rows are the state");
         self.state = state;
     }
@@ -309,4 +315,32 @@ fn a_workflow_task_at_the_end_of_the_longest_history_writes_what_the_first_one_w
     assert!(last.bytes() <= STEP_BYTES_MAX, "{last:?}");
     assert!(last.bytes() <= first.bytes() + GROWTH_BYTES_MAX, "{first:?} {last:?}");
     run.reload();
+}
+
+#[test]
+fn rows_of_many_small_parts_take_what_their_footprints_say() {
+    // Lists and maps of these lengths have little room to grow into.
+    let input = Some(Payloads { payloads: vec![Payload::default(); 4096] });
+    let field = |number: usize| (number.to_string(), Payload { data: vec![1], ..Default::default() });
+    let upserted_memo = Some(Memo { fields: (0..3500).map(field).collect() });
+    let mut with_inputs = one_of_each(0);
+    with_inputs.iter_mut().flat_map(|command| &mut command.attributes).for_each(|attributes| match attributes {
+        Attributes::ScheduleActivityTaskCommandAttributes(activity) => activity.input.clone_from(&input),
+        Attributes::StartChildWorkflowExecutionCommandAttributes(child) => child.input.clone_from(&input),
+        Attributes::SignalExternalWorkflowExecutionCommandAttributes(signal) => signal.input.clone_from(&input),
+        _ => {}
+    });
+    let upsert = command::Command {
+        command_type: CommandType::ModifyWorkflowProperties.into(),
+        attributes: Some(Attributes::ModifyWorkflowPropertiesCommandAttributes(
+            command::ModifyWorkflowPropertiesCommandAttributes { upserted_memo },
+        )),
+        ..Default::default()
+    };
+    for commands in [with_inputs, vec![upsert], (0..1000).flat_map(one_of_each).collect()] {
+        let mut run = Run::started();
+        run.complete_task(commands);
+        assert!(run.rows.values().map(Bytes::len).sum::<usize>() > 20_000);
+        run.reload();
+    }
 }

@@ -10,6 +10,9 @@
 //! ```
 //! After each step the state must be what its rows say.
 
+#[path = "support/memory.rs"]
+mod memory;
+
 #[path = "support/script.rs"]
 mod script;
 
@@ -305,8 +308,12 @@ impl World {
                 }
             }
         }
-        let mut stored = State::default();
-        assert!(self.rows.iter().all(|(key, row)| stored.read_row(*key, row)));
+        let footprints = self.rows.iter().map(|(key, row)| Change::footprint(*key, row));
+        let stored = memory::within(80..=130, footprints, || {
+            let mut stored = State::default();
+            assert!(self.rows.iter().all(|(key, row)| stored.read_row(*key, row)));
+            stored
+        });
         assert_eq!(stored, self.state, "the rows say something else");
         self.news(&before)
     }

@@ -31,9 +31,11 @@ pub struct Config {
     /// Of the node: runs kept in memory that are closed, deleted or far back in a backlog, for those who wait
     /// for their end or read them.
     pub cache_cold_runs_max: usize,
-    /// Of the node: bytes of state and of recent history kept in memory, by estimate. As much again is lent for large
-    /// runs that are in use. Schedules have half as much, and so have batch jobs.
+    /// Of the node: state and recent history kept in memory, by their weight in bytes. Schedules have half as much, and so
+    /// have batch jobs.
     pub cache_bytes_max: usize,
+    /// Of the node: so much is lent beside that, for large runs that are in use.
+    pub loans_bytes_max: usize,
     /// Bytes of recent history kept with a run, for workers that follow it.
     pub cache_history_bytes_max: usize,
     /// Rows of a run's state that are read before it is asked whether its receipts can stay unread.
@@ -115,7 +117,8 @@ impl Default for Config {
             unapplied_bytes_max: 64 << 20,
             cache_runs_max: 50_000,
             cache_cold_runs_max: 1024,
-            cache_bytes_max: 96 << 20,
+            cache_bytes_max: 144 << 20,
+            loans_bytes_max: 512 << 20,
             cache_history_bytes_max: 64 << 10,
             // All of nearly any run that lives for a short time.
             load_first_rows: 16,

@@ -79,7 +79,7 @@ pub struct Config {
     pub worker_time_to_live: Duration,
     /// Workers that this node remembers by their heartbeats. Default 100,000.
     pub workers_max: usize,
-    /// Bytes of heartbeats that this node remembers. Default 256 MiB.
+    /// Bytes of memory for the heartbeats that this node remembers. Default 256 MiB.
     pub worker_bytes_max: usize,
 }
 

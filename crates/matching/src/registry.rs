@@ -74,7 +74,7 @@ impl Registry {
             }
             self.last_number += 1;
             let number = self.last_number;
-            let bytes = heartbeat.encoded_len();
+            let bytes = api::heartbeat_footprint(&heartbeat);
             self.bytes += bytes;
             self.order.insert(number, key.clone());
             self.workers.insert(key, Known { heartbeat, bytes, seen: now, number });

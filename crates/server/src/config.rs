@@ -402,6 +402,7 @@ fn in_flight_bytes(settings: &Settings) -> usize {
 
 fn history(settings: &Settings) -> history::Config {
     let mut history = history::Config { answers_bytes_max: in_flight_bytes(settings), ..history::Config::default() };
+    history.loans_bytes_max = history.loans_bytes_max.min(memory::part().saturating_mul(2));
     history.limits.blob_bytes_max = settings.count("limits.blob-size-error");
     history.limits.memo_bytes_max = settings.count("limits.memo-size-error");
     history.limits.history_events_max =

@@ -9,7 +9,7 @@ const PARTS: u64 = 16;
 const PART_BYTES: RangeInclusive<u64> = 64 << 20..=4 << 30;
 
 /// What is given to each of those who do better with more: the index, which some lists read whole, and large requests,
-/// which are copied a few times on their way.
+/// which are copied a few times on their way. Large runs get two, up to what `history` wants.
 pub(crate) fn part() -> usize {
     let meminfo = fs::read_to_string("/proc/meminfo").unwrap_or_default();
     let limits = ["/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"];

@@ -183,7 +183,7 @@ fn configure(options: &mut Options, seed: u64) {
         options.history.errands_max = rng.random_range(2..6);
         options.history.timers_max = rng.random_range(2..6);
         options.history.cache_cold_runs_max = 0;
-        options.history.cache_bytes_max = 32 << 10;
+        (options.history.cache_bytes_max, options.history.loans_bytes_max) = (32 << 10, 32 << 10);
     }
     // Shards wait in line for room in matching, and some on a node that is full.
     if seed.is_multiple_of(3) {

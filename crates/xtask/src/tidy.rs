@@ -14,11 +14,12 @@ use crate::{formats, links, shell};
 /// Crate -> our crates it may depend on (style A).
 const IMPORTS: &[(&str, &[&str])] = &[
     ("base", &[]),
+    ("footprint", &[]),
     ("metrics", &[]),
     ("archive", &["base"]),
     ("traces", &["base"]),
-    ("api", &["base"]),
-    ("execution", &["base"]),
+    ("api", &["base", "footprint"]),
+    ("execution", &["base", "footprint"]),
     ("storage", &["base", "metrics"]),
     ("consensus", &["base", "metrics", "storage"]),
     ("cluster", &["base", "metrics", "traces", "api", "storage", "consensus"]),
@@ -36,6 +37,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
 /// All crates that the product is made of.
 const PRODUCT: &[&str] = &[
     "base",
+    "footprint",
     "metrics",
     "archive",
     "traces",
@@ -60,6 +62,7 @@ const PURE: (&str, &[&str]) = (
     &[
         "base",
         "bytes",
+        "footprint",
         "jiff",
         "prost",
         "prost-types",

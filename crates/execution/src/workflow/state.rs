@@ -19,6 +19,7 @@ pub(crate) mod receipts;
 pub(crate) mod timers;
 pub(crate) mod updates;
 
+mod footprint;
 pub(crate) mod held;
 pub(crate) mod options;
 pub(crate) mod pause;
@@ -113,7 +114,7 @@ pub struct Admitted {
     pub(crate) id: Arc<str>,
     /// None: the `UpdateAdmitted` event with this id has it.
     pub(crate) request: Option<Arc<update::Request>>,
-    pub(crate) request_bytes: usize,
+    pub(crate) request_footprint: usize,
     pub(crate) admitted_event_id: i64,
     pub(crate) delivery: Delivery,
     /// How often it was sent anew because its task had been previewed.
@@ -132,8 +133,9 @@ pub(crate) enum Delivery {
 impl Admitted {
     /// One that no task has carried yet.
     pub(crate) fn new(id: Arc<str>, request: Option<Arc<update::Request>>, admitted_event_id: i64) -> Self {
-        let request_bytes = request.as_deref().map_or(0, prost::Message::encoded_len);
-        Self { id, request, request_bytes, admitted_event_id, delivery: Delivery::Unsent, resends: 0 }
+        let encoded = request.as_deref().map(prost::Message::encode_to_vec);
+        let request_footprint = encoded.as_deref().map_or(0, <update::Request as stored::Shaped>::footprint);
+        Self { id, request, request_footprint, admitted_event_id, delivery: Delivery::Unsent, resends: 0 }
     }
 
     pub(crate) fn is_sent(&self) -> bool {
@@ -427,12 +429,6 @@ impl State {
     #[must_use]
     pub fn has_stalled_updates(&self) -> bool {
         !self.admitted.is_empty() && self.started.is_none() && self.speculative.is_none()
-    }
-
-    /// Of the requests of admitted updates, which are in no row.
-    #[must_use]
-    pub fn admitted_bytes(&self) -> usize {
-        self.admitted.iter().map(|update| update.request_bytes).sum()
     }
 
     /// The request that started the workflow task which a worker holds, if a leader of another

@@ -1,6 +1,9 @@
 //! One run as its shard would hold it: the state in memory and the rows on disk. Every step
 //! is checked against the laws of the core, so that each test checks them too.
 
+#[path = "memory.rs"]
+mod memory;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use base::Timestamp;
@@ -175,7 +178,9 @@ impl World {
         for (key, _) in &rows {
             assert_eq!(RowKey::from_bytes(&key.to_bytes()).as_ref(), Some(key));
         }
-        State::decode(&rows).expect("what was encoded can be decoded")
+        let footprints = rows.iter().map(|(key, row)| key.footprint(row));
+        // Random steps make lists of any length, with any room to grow into.
+        memory::within(60..=150, footprints, || State::decode(&rows).expect("what was encoded can be decoded"))
     }
 
     fn decoded_lean(&self) -> State {

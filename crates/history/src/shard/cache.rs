@@ -31,16 +31,16 @@ const COLD_PROBES_MAX: usize = 1024;
 const SMALL_BYTES_MAX: usize = 32 << 10;
 /// A run that takes more than one such part of the cache is large, and borrows its room.
 const LARGE_PARTS: usize = 8;
-/// What an entry costs beside its rows.
-const ENTRY_BYTES: usize = 2048;
-/// A row in memory is larger than its encoding.
-const ROW_FACTOR: usize = 4;
-/// A row with an id counts with that and so much more. Its value is next to nothing, and it has places in two trees.
-const ID_ROW_BYTES: usize = 32;
+/// What an entry takes beside its rows and its history: the state, its keys, and the first nodes of what keeps the books.
+pub(super) const ENTRY_BYTES: usize = State::EMPTY_FOOTPRINT + 1024;
+/// A row in `Entry::weights`.
+const WEIGHT_BYTES: usize = 80;
+/// Payloads weigh so many times what they take. To read them again is little more than a copy, so the room is better spent on others.
+const LENGTH_FACTOR: usize = 4;
 
-/// About what an execution takes whose rows have so many bytes.
-pub(super) fn in_memory(rows_bytes: usize) -> usize {
-    ENTRY_BYTES + ROW_FACTOR * rows_bytes
+/// What a row of that length and footprint counts in a cache. See `docs/rfd/0059-what-a-run-weighs.md`.
+pub(super) fn weight(length: usize, footprint: usize) -> usize {
+    WEIGHT_BYTES + footprint.max(LENGTH_FACTOR * length)
 }
 
 /// The events of one decision.
@@ -75,7 +75,8 @@ pub(super) struct Entry {
     /// The newest batches of history, without a gap up to the state's next event id.
     pub(super) recent: VecDeque<EventBatch>,
     recent_bytes: usize,
-    row_bytes: BTreeMap<RowKey, usize>,
+    weights: BTreeMap<RowKey, usize>,
+    /// Their sum.
     rows_bytes: usize,
     pub(super) wake_ups: WakeUps,
     pub(super) pending: PendingRow,
@@ -93,7 +94,7 @@ impl Entry {
             last_seq: 0,
             recent: VecDeque::new(),
             recent_bytes: 0,
-            row_bytes: BTreeMap::new(),
+            weights: BTreeMap::new(),
             rows_bytes: 0,
             wake_ups: WakeUps::default(),
             pending: PendingRow::default(),
@@ -103,17 +104,17 @@ impl Entry {
         }
     }
 
-    /// Those that are stored, or will be, and their sizes. Receipts that were not read are not among them.
+    /// Those that are stored, or will be, and their weights. Receipts that were not read are not among them.
     pub(super) fn rows(&self) -> &BTreeMap<RowKey, usize> {
-        &self.row_bytes
+        &self.weights
     }
 
-    /// The size of a stored row; none: it is deleted.
-    pub(super) fn size(&mut self, row: RowKey, bytes: Option<usize>) {
-        let bytes = bytes.map(|bytes| bytes + row.id().map_or(0, |id| ID_ROW_BYTES + id.len()));
+    /// The value of a stored row; none: it is deleted.
+    pub(super) fn weigh(&mut self, row: RowKey, value: Option<&[u8]>) {
+        let bytes = value.map(|value| weight(value.len(), row.footprint(value)) + row.id().map_or(0, str::len));
         let before = match bytes {
-            Some(bytes) => self.row_bytes.insert(row, bytes),
-            None => self.row_bytes.remove(&row),
+            Some(bytes) => self.weights.insert(row, bytes),
+            None => self.weights.remove(&row),
         };
         self.rows_bytes = self.rows_bytes + bytes.unwrap_or(0) - before.unwrap_or(0);
     }
@@ -133,8 +134,8 @@ impl Entry {
     }
 
     fn bytes(&self) -> usize {
-        let admitted = self.state.as_deref().map_or(0, State::admitted_bytes);
-        in_memory(self.rows_bytes) + self.recent_bytes + admitted
+        let admitted = self.state.as_deref().map_or(0, State::admitted_footprint);
+        ENTRY_BYTES + self.rows_bytes + self.recent_bytes + admitted
     }
 
     fn is_worth_a_loan(&self) -> bool {
@@ -389,6 +390,9 @@ impl Cache {
 
 #[cfg(test)]
 mod tests {
+    use prost::Message;
+    use temporalio_protos::temporal::api::common::v1::{Memo, Payload};
+
     use super::*;
 
     fn run(number: usize) -> RunKey {
@@ -421,10 +425,23 @@ mod tests {
     fn a_receipt_counts_with_its_id() {
         let mut entry = Entry::new(None);
         let (row, empty) = (RowKey::SignalRequest("0".repeat(36)), entry.bytes());
-        entry.size(row.clone(), Some(2));
-        assert_eq!(entry.bytes() - empty, 280);
-        entry.size(row, None);
+        entry.weigh(row.clone(), Some(&[8, 1]));
+        assert_eq!(entry.bytes() - empty, 248);
+        entry.weigh(row, None);
         assert_eq!(entry.bytes(), empty);
+    }
+
+    #[test]
+    fn a_row_weighs_what_it_takes_or_four_times_its_length() {
+        let weight_by_length = |fields: usize, bytes| {
+            let field = |number: usize| (number.to_string(), Payload { data: vec![1; bytes], ..Payload::default() });
+            let memo = Memo { fields: (0..fields).map(field).collect() };
+            let row = [vec![1 << 3 | 2], memo.encode_length_delimited_to_vec()].concat();
+            let mut entry = Entry::new(None);
+            entry.weigh(RowKey::Memo, Some(&row));
+            (entry.bytes() - ENTRY_BYTES) / row.len()
+        };
+        assert_eq!([weight_by_length(1, 10_000), weight_by_length(1000, 1)], [4, 11]);
     }
 
     #[test]

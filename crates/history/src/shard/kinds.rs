@@ -49,13 +49,18 @@ struct Entry<K> {
     /// The last proposal that wrote to it.
     last_seq: u64,
     is_quarantined: bool,
-    row_bytes: BTreeMap<u8, usize>,
+    /// Of its rows.
+    weights: BTreeMap<u8, usize>,
 }
 
 impl<K> Entry<K> {
     fn bytes(&self) -> usize {
-        cache::in_memory(self.row_bytes.values().sum())
+        cache::ENTRY_BYTES + self.weights.values().sum::<usize>()
     }
+}
+
+fn weight<K: Kind>(key: u8, row: &[u8]) -> usize {
+    cache::weight(row.len(), K::Change::footprint(key, row))
 }
 
 /// Those in memory.
@@ -104,19 +109,19 @@ impl Leader {
     pub(super) fn load_kind<K: Kind>(&mut self, key: &WorkflowKey) -> Result<Option<&K>, Fault> {
         if !K::kept(self).entries.contains_key(key) {
             let prefix = small::prefix(K::TABLE, key);
-            let (mut state, mut row_bytes) = (K::default(), BTreeMap::new());
+            let (mut state, mut weights) = (K::default(), BTreeMap::new());
             for (row_key, row) in self.context.kv.scan(&Scan::prefix(prefix.clone(), K::Change::ROWS))? {
                 let row_key = small::row(&row_key[prefix.len()..]);
                 let Some(row_key) = row_key.filter(|row_key| state.read_row(*row_key, &row)) else {
                     tracing::error!(execution = ?key, "its rows cannot be read");
                     return Err(Error::Internal("rows of an execution cannot be read".into()).into());
                 };
-                row_bytes.insert(row_key, row.len());
+                weights.insert(row_key, weight::<K>(row_key, &row));
             }
             if !state.exists() {
                 return Ok(None);
             }
-            K::kept(self).insert(key, Entry { state, last_seq: 0, is_quarantined: false, row_bytes });
+            K::kept(self).insert(key, Entry { state, last_seq: 0, is_quarantined: false, weights });
         }
         let last_seq = K::kept(self).entries[key].last_seq;
         self.depends = self.depends.max(last_seq);
@@ -193,15 +198,15 @@ impl Leader {
         self.depends = self.next_seq;
         let exists = state.exists();
         let run = if exists { state.run(key) } else { before.run(key) };
-        let mut row_bytes = K::kept(self).entries.get(key).map(|entry| entry.row_bytes.clone()).unwrap_or_default();
+        let mut weights = K::kept(self).entries.get(key).map(|entry| entry.weights.clone()).unwrap_or_default();
         for change in changes {
             match change.row() {
                 Some((row_key, row)) => {
-                    row_bytes.insert(row_key, row.len());
+                    weights.insert(row_key, weight::<K>(row_key, &row));
                     self.building.put(small::key(K::TABLE, key, row_key), row);
                 }
                 None => {
-                    row_bytes.clear();
+                    weights.clear();
                     self.building.delete_prefix(small::prefix(K::TABLE, key));
                     self.building.deletions += 1;
                 }
@@ -232,7 +237,7 @@ impl Leader {
         let new = errands.into_iter().filter(|errand| !errands_before.contains(errand));
         self.building.after.errands.extend(new.map(|errand| (run.clone(), errand)));
         let last_seq = self.next_seq;
-        K::kept(self).insert(key, Entry { state, last_seq, is_quarantined: false, row_bytes });
+        K::kept(self).insert(key, Entry { state, last_seq, is_quarantined: false, weights });
     }
 }
 
@@ -242,16 +247,16 @@ mod tests {
 
     #[test]
     fn as_many_are_kept_as_fit() {
-        let left = |row_bytes, last_seq| {
+        let left = |weight, last_seq| {
             let mut kept = Kept::default();
             for number in (0..1500).chain(0..1500) {
-                let entry = Entry { state: (), last_seq, is_quarantined: false, row_bytes: [(1, row_bytes)].into() };
+                let entry = Entry { state: (), last_seq, is_quarantined: false, weights: [(1, weight)].into() };
                 kept.insert(&WorkflowKey::new("ns", &number.to_string()), entry);
             }
-            kept.evict(7, 50 * cache::in_memory(50_000));
+            kept.evict(7, 50 * (cache::ENTRY_BYTES + 200_000));
             kept.entries.len()
         };
-        assert_eq!([10, 50_000, 9_000_000].map(|bytes| left(bytes, 7)), [CACHED_MAX, 50, CACHED_MIN]);
-        assert_eq!(left(50_000, 8), 1500, "not applied");
+        assert_eq!([40, 200_000, 36_000_000].map(|bytes| left(bytes, 7)), [CACHED_MAX, 50, CACHED_MIN]);
+        assert_eq!(left(200_000, 8), 1500, "not applied");
     }
 }

@@ -76,7 +76,7 @@ impl Leader {
         entry.wake_ups = WakeUps::of_read_run(self.wake_up_of(&state));
         entry.state = Some(Arc::new(state));
         for (row, value) in decoded {
-            entry.size(row, Some(value.len()));
+            entry.weigh(row, Some(&value));
         }
         Ok(Some(entry))
     }

@@ -91,8 +91,7 @@ impl Leader {
             entry.last_seq = self.next_seq;
             for row in rows {
                 let (value, exists) = (state.encode_row(&row), entry.rows().contains_key(&row));
-                let bytes = value.as_ref().map(Bytes::len);
-                match value {
+                match &value {
                     Some(value) => self.building.put(keys.of_row(&row), value),
                     None if exists => self.building.delete(keys.of_row(&row)),
                     // A row that never was, or is gone, needs no delete.
@@ -100,11 +99,11 @@ impl Leader {
                 }
                 // An inventory that lacks the row would hide it.
                 writes_core |= !exists;
-                entry.size(row, bytes);
+                entry.weigh(row, value.as_deref());
             }
             if writes_core {
                 let core = state.encode_core(is_long.then_some(entry.rows()));
-                entry.size(RowKey::Core, Some(core.len()));
+                entry.weigh(RowKey::Core, Some(&core));
                 self.building.put(keys.of_row(&RowKey::Core), core);
             }
         });

@@ -222,3 +222,33 @@ fn a_backlog_is_not_sent_again_and_again_to_a_queue_that_is_full() {
         assert!(taking <= 2 * TASKS, "{taking} were refused");
     });
 }
+
+#[test]
+fn runs_with_many_small_parts_count_with_the_memory_that_they_take() {
+    const RUNS: usize = 40;
+    let mut world = World::new();
+    world.config.verify_rows = false;
+    (world.config.cache_bytes_max, world.config.loans_bytes_max) = (2 << 20, 2 << 20);
+    let read_again = |name: &str, payloads: Vec<Payload>| {
+        world.live(async |life| {
+            let ids = || (0..RUNS).map(|number| format!("{name}-{number}"));
+            for id in ids() {
+                let input = Some(Payloads { payloads: payloads.clone() });
+                let retry_policy = Some(RetryPolicy { maximum_attempts: 2, ..Default::default() });
+                let request = StartWorkflowExecutionRequest { input, retry_policy, ..life.client.start_request(&id) };
+                life.client.start_with(request).await.unwrap();
+            }
+            // They can leave once the store has them, with the next turn of their shard.
+            tokio::time::sleep(Duration::from_secs(2)).await;
+            let before = world.counts.state_reads.load(Ordering::Relaxed);
+            for id in ids() {
+                life.client.history(&id).await;
+            }
+            world.counts.state_reads.load(Ordering::Relaxed) - before
+        })
+    };
+    // Both have 4 KB in their rows. Of the second kind no more than 21 fit the cache and its loans.
+    assert_eq!(read_again("one", vec![Payload { data: vec![1; 4000], ..Default::default() }]), 0);
+    let reads = read_again("many", vec![Payload::default(); 2000]);
+    assert!(reads >= RUNS - 21, "{reads}");
+}

@@ -30,7 +30,7 @@ async fn reads_of(world: &World, work: impl Future<Output = ()>) -> usize {
 #[test]
 fn a_run_that_is_larger_than_the_share_of_its_shard_stays_while_it_is_used() {
     let mut world = world();
-    world.config.cache_bytes_max = 1 << 20;
+    (world.config.cache_bytes_max, world.config.loans_bytes_max) = (1 << 20, 1 << 20);
     world.live(async |life| {
         let client = &life.client;
         client.start("large").await;

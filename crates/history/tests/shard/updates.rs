@@ -269,7 +269,7 @@ fn update_with_start_is_both_or_neither() {
 fn a_full_cache_forgets_updates_that_no_worker_takes_and_nobody_waits_for() {
     let mut world = World::new();
     // Its payload alone is too much.
-    world.config.cache_bytes_max = 100 << 10;
+    (world.config.cache_bytes_max, world.config.loans_bytes_max) = (100 << 10, 100 << 10);
     world.live(async |life| {
         let client = &life.client;
         idle(client).await;

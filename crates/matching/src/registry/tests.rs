@@ -168,6 +168,17 @@ fn the_silent_ones_make_room() {
 }
 
 #[test]
+fn a_heartbeat_counts_with_what_it_takes_in_memory() {
+    let mut registry = registry(100);
+    for key in ["a", "b", "c"] {
+        // 24 KB on the wire.
+        let plugins = vec![Default::default(); 8000];
+        registry.record("ns", vec![WorkerHeartbeat { plugins, ..worker(key, "q", WorkerStatus::Running) }], seconds(0));
+    }
+    assert_eq!(names(&registry.list("ns", &ListWorkersRequest::default()).unwrap()), ["b", "c"]);
+}
+
+#[test]
 fn deep_conditions_are_refused_before_the_stack_ends() {
     let query = format!("{}TaskQueue='tq'{}", "(".repeat(100_000), ")".repeat(100_000));
     assert!(Query::parse(&query).is_err());

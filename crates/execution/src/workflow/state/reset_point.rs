@@ -37,6 +37,8 @@ pub(crate) fn add(state: &mut State, event: &HistoryEvent, completed: &WorkflowT
         resettable: true,
     };
     let points = &mut Arc::make_mut(&mut state.reset_points).points;
+    // Most runs have one, and a list would make room for four.
+    points.reserve_exact(1);
     points.push(point);
     let surplus = points.len().saturating_sub(POINTS_MAX);
     points.drain(..surplus);

@@ -23,7 +23,7 @@ impl Budget {
     /// `config` is that of the node.
     pub(crate) fn new(config: &Config) -> Arc<Self> {
         let (runs, bytes) = (config.cache_runs_max, config.cache_bytes_max);
-        let reserve = Arc::new(Semaphore::new(bytes.min(Semaphore::MAX_PERMITS)));
+        let reserve = Arc::new(Semaphore::new(config.loans_bytes_max.min(Semaphore::MAX_PERMITS)));
         Arc::new(Self { runs, bytes, shares: AtomicUsize::new(0), reserve })
     }
 
