@@ -66,6 +66,8 @@ pub(crate) enum Part {
     Losses,
     /// Thousands of namespaces, each with settings and queues of its own.
     Tenants,
+    /// The memory of open workflows, by what they have.
+    Weights,
     /// Finding a few executions among millions.
     Lookups,
     /// Lists of an archive in a directory.
@@ -139,7 +141,13 @@ pub(crate) fn bench(parts: &[Part], pairs: u32, binary: Option<PathBuf>) -> Resu
         let (script, argument) = prepare(*part)?;
         let needs_sdk = matches!(
             part,
-            Part::Archives | Part::Callers | Part::Chains | Part::Lookups | Part::Searches | Part::Tenants
+            Part::Archives
+                | Part::Callers
+                | Part::Chains
+                | Part::Lookups
+                | Part::Searches
+                | Part::Tenants
+                | Part::Weights
         );
         let mut python = Command::new(if needs_sdk { e2e::python_environment()? } else { "python3".into() });
         python.arg(shell::root().join("e2e/python").join(script)).arg(&binary).arg(pairs.to_string()).args(argument);
@@ -193,6 +201,7 @@ fn prepare(part: Part) -> Result<(&'static str, Option<OsString>)> {
         Part::Demands => ("demands.py", None),
         Part::Losses => ("losses.py", None),
         Part::Tenants => ("tenants.py", None),
+        Part::Weights => ("weights.py", None),
         Part::Lookups => ("lookups.py", None),
         Part::Archives => ("archives.py", None),
         Part::Crowds => ("crowds.py", None),
