@@ -29,33 +29,49 @@ pub fn shapes(mut messages: Vec<MessageDescriptor>, hints: &Hints<'_>) -> String
                 messages.len() - 1
             })
         };
-        let fields = message.fields().filter_map(|field| {
+        let fields = message.fields().filter(|field| has_room(field, hints)).map(|field| {
             let holds = match (field.kind(), hints.encoded.iter().find(|(name, _)| *name == field.full_name())) {
-                (Kind::Message(inner), _) => format!("Message({})", place(inner)),
+                (Kind::Message(inner), _) if !is_flat(&inner, hints) => format!("Message({})", place(inner)),
                 (_, Some((_, names))) => {
                     let pool = message.parent_pool();
                     let inner = names.iter().map(|name| pool.get_message_by_name(name).expect("a message"));
                     format!("Encoded(&{:?})", inner.map(&mut place).collect::<Vec<_>>())
                 }
-                (Kind::String | Kind::Bytes, None) if field.is_list() => "Bytes".to_owned(),
-                _ => return None,
+                (_, None) => "Bytes".to_owned(),
             };
             let (number, room, is_list) = (field.number(), room(&field, hints), field.is_list() || field.is_map());
             let holds = format!("::footprint::Holds::{holds}");
-            Some(format!("::footprint::Field {{ number: {number}, room: {room}, is_list: {is_list}, holds: {holds} }}"))
+            format!("::footprint::Field {{ number: {number}, room: {room}, is_list: {is_list}, holds: {holds} }}")
         });
         writeln!(code, "    &[{}],", fields.collect::<Vec<_>>().join(", ")).expect("writing to a string");
     }
     code + "]);\n"
 }
 
+/// It points to nothing but its bytes, like a time or a name. The walk passes over it.
+fn is_flat(message: &MessageDescriptor, hints: &Hints<'_>) -> bool {
+    !message.fields().any(|field| has_room(&field, hints))
+}
+
+fn has_room(field: &FieldDescriptor, hints: &Hints<'_>) -> bool {
+    match field.kind() {
+        Kind::Message(inner) => field.is_list() || field.is_map() || is_boxed(field, hints) || !is_flat(&inner, hints),
+        Kind::String | Kind::Bytes => {
+            field.is_list() || hints.encoded.iter().any(|(name, _)| *name == field.full_name())
+        }
+        _ => false,
+    }
+}
+
+fn is_boxed(field: &FieldDescriptor, hints: &Hints<'_>) -> bool {
+    hints.boxed.contains(&field.full_name()) || field.kind().as_message() == Some(field.parent_message())
+}
+
 /// What one value of the field takes beside the message that has it, as `prost` makes them.
 fn room(field: &FieldDescriptor, hints: &Hints<'_>) -> String {
-    let is_boxed =
-        hints.boxed.contains(&field.full_name()) || field.kind().as_message() == Some(field.parent_message());
     let (kind, key) = match field.kind() {
         Kind::Message(entry) if field.is_map() => (entry.map_entry_value_field().kind(), " + size_of::<String>()"),
-        kind if field.is_list() || is_boxed => (kind, ""),
+        kind if field.is_list() || is_boxed(field, hints) => (kind, ""),
         _ => return "0".to_owned(),
     };
     let value = kind.as_message().map_or_else(|| "String".to_owned(), |message| type_of(message, hints));

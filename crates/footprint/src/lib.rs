@@ -30,6 +30,7 @@ pub struct Field {
 
 /// With places in the table.
 pub enum Holds {
+    /// Or a message that points to nothing else.
     Bytes,
     Message(usize),
     /// Bytes that are decoded later, as one of these.

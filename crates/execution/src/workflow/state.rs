@@ -19,7 +19,6 @@ pub(crate) mod receipts;
 pub(crate) mod timers;
 pub(crate) mod updates;
 
-mod footprint;
 pub(crate) mod held;
 pub(crate) mod options;
 pub(crate) mod pause;
@@ -28,6 +27,7 @@ pub(crate) mod reset;
 pub(crate) mod reset_point;
 
 pub(crate) mod deadlines;
+mod footprint;
 pub(crate) mod size;
 
 pub(crate) mod describe;

@@ -267,15 +267,24 @@ fn update_with_start_is_both_or_neither() {
 
 #[test]
 fn a_full_cache_forgets_updates_that_no_worker_takes_and_nobody_waits_for() {
+    forgets_an_update_with(&[Payload { data: vec![0; 200 << 10], ..Default::default() }]);
+}
+
+/// They have 8 KB on the wire.
+#[test]
+fn an_admitted_update_counts_with_the_memory_that_its_payloads_take() {
+    forgets_an_update_with(&vec![Payload::default(); 4000]);
+}
+
+fn forgets_an_update_with(payloads: &[Payload]) {
     let mut world = World::new();
-    // Its payload alone is too much.
+    // Its payloads alone are too much.
     (world.config.cache_bytes_max, world.config.loans_bytes_max) = (100 << 10, 100 << 10);
     world.live(async |life| {
         let client = &life.client;
         idle(client).await;
         let mut large = request("u", Stage::Completed);
-        let payloads = vec![Payload { data: vec![0; 200 << 10], ..Default::default() }];
-        large.request.as_mut().unwrap().input.as_mut().unwrap().args = Some(Payloads { payloads });
+        large.request.as_mut().unwrap().input.as_mut().unwrap().args = Some(Payloads { payloads: payloads.to_vec() });
         let known_later = async || {
             tokio::time::sleep(Duration::from_secs(15)).await;
             poll(client, "u", Stage::Unspecified).await.is_ok()
