@@ -32,30 +32,32 @@ pub(super) async fn first_rows(
         keys.push(Key::new(segment, field, *descends, after.map(|after| after.keys[index].as_ref())));
         turn.step().await;
     }
-    let order = |left: &usize, right: &usize| {
-        let mut orderings = keys.iter().map(|key| key.rank(*left).cmp(&key.rank(*right)));
-        orderings.find(|ordering| ordering.is_ne()).unwrap_or_else(|| left.cmp(right))
+    // Each with its rank by the first key, which decides nearly always.
+    let order = |(left_rank, left): &(u64, usize), (right_rank, right): &(u64, usize)| {
+        left_rank.cmp(right_rank).then_with(|| {
+            let mut orderings = keys[1..].iter().map(|key| key.rank(*left).cmp(&key.rank(*right)));
+            orderings.find(|ordering| ordering.is_ne()).unwrap_or_else(|| left.cmp(right))
+        })
     };
     let is_behind = |row: usize| match keys.iter().map(|key| key.to_after(row)).find(|ordering| ordering.is_ne()) {
         Some(ordering) => ordering.is_gt(),
         None => row >= first,
     };
-    let mut best: Vec<usize> = Vec::new();
-    let mut last = None;
+    let (mut best, mut first_left_out) = (Vec::new(), None);
     matching.each(|row| {
-        if !is_behind(row) || last.is_some_and(|last| order(&row, &last).is_gt()) {
+        let ranked = (keys[0].rank(row), row);
+        if first_left_out.is_some_and(|left_out| order(&ranked, &left_out).is_gt()) || !is_behind(row) {
             return;
         }
-        best.push(row);
-        if best.len() >= 2 * count.max(1) {
-            best.sort_unstable_by(order);
+        best.push(ranked);
+        // Not by sorting: in an order that is the reverse of the segment's, like that of the starts, every row comes here.
+        if best.len() > 2 * count {
+            first_left_out = Some(*best.select_nth_unstable_by(count, order).1);
             best.truncate(count);
-            last = best.last().copied();
         }
     });
     best.sort_unstable_by(order);
-    best.truncate(count);
-    best
+    best.into_iter().take(count).map(|(_, row)| row).collect()
 }
 
 /// One attribute that is ordered by.
