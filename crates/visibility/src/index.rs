@@ -4,7 +4,7 @@
 //! KV write ─▶ inbox ─▶ head: rows that changed lately, by key
 //!                        │ full: sealed                  (in the background)
 //!                        ▼
-//!                      segments: columns in the order of lists ─▶ merged, 16 into one
+//!                      segments: columns in the order of lists ─▶ merged, 16 into one, and one of stragglers
 //! ```
 //! Writers only put what they wrote into the inbox. Whoever asks takes it out first, so what
 //! is applied is found at once. A row that changes is out of date where it was, and is in the
@@ -31,12 +31,14 @@ mod parts;
 mod recent;
 mod select;
 mod spaces;
+mod stragglers;
 mod tally;
 mod view;
 
 mod build;
 mod demand;
 mod feed;
+mod merge;
 mod settle;
 mod upkeep;
 

@@ -1,7 +1,7 @@
 //! A segment, and which of its rows are not out of date.
 //!
 //! To find a run in a segment takes 12 bytes of memory for each of its rows, a hundred times what all else does. But most
-//! segments have only runs that ended long ago and are kept for long. So one *rests* when no run of its time has changed for a
+//! segments have only runs that ended long ago and are kept for long. So one *rests* when no change has needed it for a
 //! while: where its runs are is then only in the store. See `docs/rfd/0049-resting-segments.md`.
 
 use std::sync::Arc;
@@ -29,7 +29,7 @@ pub(super) struct Part {
     pub(super) is_changed: bool,
     /// None: it rests.
     runs: Option<Arc<Runs>>,
-    /// That have begun since it was asked for a run.
+    /// That have begun since it was needed.
     quiet_rounds: u8,
     patience: u8,
 }
@@ -91,12 +91,11 @@ impl Part {
         }
     }
 
-    /// The same, by the name of a run. Says whether it was alive here.
-    pub(super) fn outdate_run(&mut self, name: RunName) -> Result<bool, Resting> {
+    /// If it may have that run.
+    pub(super) fn keep_awake_for(&mut self, name: RunName) {
         if self.stored.spans(name.minute()) {
             self.quiet_rounds = 0;
         }
-        Ok(self.row_of(name)?.map(|row| self.outdate(row)).is_some())
     }
 
     /// None: the run is not alive here.

@@ -66,16 +66,14 @@ impl Parts {
 
     /// What they say of the run is so no more.
     pub(super) fn outdate(&mut self, name: RunName) -> Result<(), Resting> {
-        if self.all.len() <= FEW {
-            for part in &mut self.all {
-                self.is_changed |= part.outdate_run(name)?;
-            }
-            return Ok(());
-        }
-        self.look_for(name.minute());
-        for at in self.spans.last().into_iter().flat_map(|(_, places)| places) {
-            self.is_changed |= self.all[*at].outdate_run(name)?;
-        }
+        self.is_changed |= if self.all.len() <= FEW {
+            let places = 0..self.all.len();
+            outdate_among(&mut self.all, places, name)?
+        } else {
+            self.look_for(name.minute());
+            let places = self.spans.last().into_iter().flat_map(|(_, places)| places);
+            outdate_among(&mut self.all, places.copied(), name)?
+        };
         Ok(())
     }
 
@@ -90,6 +88,23 @@ impl Parts {
         let places = self.all.iter().enumerate().filter(|(_, part)| part.stored.spans(minute));
         self.spans.push((minute, places.map(|(at, _)| at).collect()));
     }
+}
+
+/// Says whether the run was alive in one of those. It is in no more than one, so that those which rest may be spared.
+fn outdate_among(
+    all: &mut [Part],
+    places: impl Iterator<Item = usize> + Clone,
+    name: RunName,
+) -> Result<bool, Resting> {
+    if let Some((at, row)) = places.clone().find_map(|at| Some((at, all[at].row_of(name).ok()??))) {
+        all[at].outdate(row);
+        all[at].keep_awake_for(name);
+        return Ok(true);
+    }
+    places.clone().for_each(|at| all[at].keep_awake_for(name));
+    // Those of stragglers first: they are few, and have nearly all old runs that change before their removal.
+    let resting = places.filter_map(|at| all[at].row_of(name).err());
+    resting.min_by_key(|Resting(stored)| !stored.is_of_stragglers()).map_or(Ok(false), Err)
 }
 
 #[cfg(test)]

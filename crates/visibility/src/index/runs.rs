@@ -40,6 +40,14 @@ impl From<&Run> for RunName {
     }
 }
 
+/// Whether its minute is one. Any UUID passes.
+pub(super) fn begins_with_time(run_id: &str) -> bool {
+    run_id
+        .as_bytes()
+        .first_chunk::<{ size_of::<Minute>() }>()
+        .is_some_and(|first| first.iter().all(u8::is_ascii_hexdigit))
+}
+
 /// The least and the greatest minute of these.
 pub(super) fn span_of(names: &[RunName]) -> Option<IndexRunIds> {
     let minutes = names.iter().map(|name| name.minute);

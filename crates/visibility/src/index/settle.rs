@@ -120,8 +120,10 @@ impl State {
             building.forget(key);
         }
         let Some(run) = run else { return Ok(()) };
-        let recent = self.spaces.change(&run.namespace_id, |space| {
-            space.parts.outdate(RunName::from(&run)).map(|()| space.head.remove(key)) //
+        // What is in the head went out of date in the segments when it came there.
+        let recent = self.spaces.change(&run.namespace_id, |space| match space.head.remove(key) {
+            None => space.parts.outdate(RunName::from(&run)).map(|()| None),
+            recent => Ok(recent),
         })?;
         if let Some(recent) = recent {
             self.noted.release(recent.noted);

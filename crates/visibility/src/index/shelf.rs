@@ -114,6 +114,16 @@ impl Stored {
         self.record.run_ids.is_none_or(|ids| (ids.least..=ids.greatest).contains(&minute))
     }
 
+    /// See [`stragglers`](super::stragglers).
+    pub(super) fn is_of_stragglers(&self) -> bool {
+        self.record.is_of_stragglers
+    }
+
+    /// Before it is [placed](Shelf::place).
+    pub(super) fn set_of_stragglers(&mut self, is_so: bool) {
+        self.record.is_of_stragglers = is_so;
+    }
+
     /// None: that column is read whole.
     pub(super) fn offsets(&self, name: &str) -> Option<&IndexOffsets> {
         let is_it = |offsets: &&IndexOffsets| {

@@ -5,6 +5,7 @@ mod names;
 mod narrow;
 mod rest;
 mod room;
+mod stragglers;
 mod tally;
 mod zones;
 

@@ -1,5 +1,5 @@
 //! What is done for the index in the background: it is built, full heads become segments, and
-//! many small segments a large one. Costly steps work on what cannot change; what comes of
+//! many small segments [a large one](super::merge). Costly steps work on what cannot change; what comes of
 //! them is put in place under the lock, and in the store by one batch.
 
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use super::part::Part;
 use super::runs::RunName;
 use super::segment::{ROWS_MAX, Segment};
 use super::shelf::{Shelf, ShelfError, Stored};
-use super::{Index, Space, State};
+use super::{Index, State};
 
 /// Between two looks at what there is to do.
 const INTERVAL: Duration = Duration::from_millis(200);
@@ -29,8 +29,6 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 const HEADS: usize = 4;
 /// Only so many are decoded ahead. The others have a small part of all rows each, and may be thousands that nobody lists.
 const DECODED_HEADS: usize = 16;
-/// As many segments of about the same size become one.
-const MERGED: usize = 16;
 /// So many lists of changes that nothing of is left are removed from the store.
 const NOTED_MAX: usize = 1024;
 
@@ -121,8 +119,7 @@ impl Index {
             let head = space.head.iter().take(ROWS_MAX);
             let head: Vec<_> = head.map(|(key, recent)| (key.clone(), Arc::clone(&recent.row))).collect();
             let namespace_id = namespace_id.to_owned();
-            state.next_segment += 1;
-            (namespace_id, head, state.next_segment - 1)
+            (namespace_id, head, state.new_segment_id())
         };
         let rows = &*self.inner.rows;
         let documents = head.iter().filter_map(|(_, row)| row.document_once(rows));
@@ -148,45 +145,6 @@ impl Index {
         Ok(true)
     }
 
-    fn merge(&self, retired: &mut Vec<Arc<Stored>>) -> Result<bool, ShelfError> {
-        let (namespace_id, old, id) = {
-            let mut state = self.locked();
-            let Some((namespace_id, old)) = state.spaces.first_to_merge(Space::due) else { return Ok(false) };
-            state.next_segment += 1;
-            (namespace_id, old, state.next_segment - 1)
-        };
-        let segments = old.iter().map(|part| self.inner.shelf.read(&part.stored, |_, _| true));
-        let segments: Vec<Segment> = segments.collect::<Result<_, _>>()?;
-        let (merged, origins) = Segment::merged(&segments, |segment, row| old[segment].is_alive(row));
-        let mut part = Part::new(self.inner.shelf.put(id, &namespace_id, &merged)?);
-        let mut batch = Batch::default();
-        let mut state = self.locked();
-        let is_old = |part: &mut Part| old.iter().any(|old| Arc::ptr_eq(&old.stored, &part.stored));
-        let gone: Vec<Part> = state.spaces.change(&namespace_id, |space| space.parts.take_those(is_old));
-        // Otherwise the index is made anew.
-        let is_wanted = gone.len() == old.len();
-        for (row, (segment, old_row)) in origins.into_iter().enumerate().filter(|_| is_wanted) {
-            // What went out of date meanwhile. The segments are still in the same order.
-            if !gone[segment].is_alive(old_row) {
-                part.outdate(row);
-            }
-        }
-        if is_wanted && part.rows_alive() > 0 {
-            Shelf::place(&mut batch, &part.stored);
-            state.spaces.change(&namespace_id, |space| space.parts.push(part));
-        } else {
-            retired.push(part.stored);
-        }
-        for part in gone {
-            Shelf::displace(&mut batch, &part.stored);
-            retired.push(part.stored);
-        }
-        state.write_down(&mut batch);
-        drop(state);
-        self.inner.shelf.write(batch)?;
-        Ok(true)
-    }
-
     /// Deletions alone fill no head.
     fn tidy(&self) -> Result<bool, ShelfError> {
         let mut state = self.settled()?;
@@ -202,6 +160,11 @@ impl Index {
 }
 
 impl State {
+    pub(super) fn new_segment_id(&mut self) -> u64 {
+        self.next_segment += 1;
+        self.next_segment - 1
+    }
+
     /// Which rows of segments are out of date. Lists of changes that say no more than that
     /// are not needed from now on.
     pub(super) fn write_down(&mut self, batch: &mut Batch) {
@@ -212,28 +175,6 @@ impl State {
         }
         self.has_noted_range = false;
         self.noted.take_spent().into_iter().for_each(|number| Shelf::forget_changes(batch, number));
-    }
-}
-
-impl Space {
-    /// The segments to be merged next, in their order.
-    fn due(&self) -> Option<Vec<Part>> {
-        if let Some(part) = self.parts.as_slice().iter().find(|part| part.rows_alive() * 2 <= part.stored.rows()) {
-            return Some(vec![part.clone()]);
-        }
-        // Sizes that differ by less than a factor of 16.
-        let class = |part: &Part| (2 * part.rows_alive()).max(1).ilog(MERGED);
-        let mut due = (0..=(2 * ROWS_MAX).ilog(MERGED)).filter_map(|wanted| {
-            let parts: Vec<&Part> = self.parts.as_slice().iter().filter(|part| class(part) == wanted).collect();
-            let mut rows = 0;
-            let fits = |part: &&&Part| {
-                rows += part.rows_alive();
-                rows <= ROWS_MAX
-            };
-            let fitting: Vec<Part> = parts.iter().take(MERGED).take_while(fits).map(|part| (*part).clone()).collect();
-            (parts.len() >= MERGED && fitting.len() > 1).then_some(fitting)
-        });
-        due.next()
     }
 }
 

@@ -73,10 +73,20 @@ async fn a_start_wakes_only_those_whose_runs_have_changed() {
 }
 
 #[tokio::test]
+async fn the_removal_of_what_is_in_the_head_wakes_none() {
+    let small = filled();
+    small.put(run(1, 0), true);
+    pass(&small, 2);
+    remove(&small, &[run(1, 0)]);
+    assert_eq!((small.count().await, resting(&small)), (11, vec![true; 3]));
+    assert_eq!(restarted(&small).count().await, 11);
+}
+
+#[tokio::test]
 async fn those_of_an_older_version_do_not_tell_their_time_and_are_asked_for_every_run() {
     let small = filled();
     change_segments(&small.rows.kv, |record| record.run_ids = None);
-    remove(&small, &[run(1, 0)]);
+    remove(&small, &[run(2, 0)]);
     let small = restarted(&small);
     assert_eq!((small.count().await, resting(&small)), (11, vec![false; 3]));
 }
