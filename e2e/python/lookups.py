@@ -2,11 +2,10 @@
 
     python3 e2e/python/lookups.py BINARY [PAIRS [BEFORE]]
 
-It needs the packages of `requirements.txt`. It takes turns with the build BEFORE on the same store, or else with a node that has a twentieth.
+It needs the packages of `requirements.txt`. It takes turns with the build BEFORE on a store that this has filled, or else with a node that has a twentieth.
 """
 
 import pathlib
-import shutil
 import tempfile
 import time
 import urllib.request
@@ -19,7 +18,7 @@ from temporalio.service import WorkflowService
 
 import ending
 from aging import exactly
-from copies import new_copy
+from copies import copy_of, new_copy
 from loads import bench
 from processes import exact_cpu_seconds, resident_bytes, settle
 from servers import DevServer, free_port
@@ -49,7 +48,7 @@ def fill(binary: str, store: pathlib.Path, workflows: int) -> Side:
     return Side(binary, store, workflows, empty_head(binary, store))
 
 
-def empty_head(binary: str, store: pathlib.Path) -> int:
+def empty_head(binary: str, store: pathlib.Path | str, options: tuple[str, ...] = ("--headless",)) -> int:
     """Adds workflows until the head of the index becomes a segment, and tells how many. A full one costs each query more than all segments do."""
     port = free_port()
 
@@ -57,7 +56,7 @@ def empty_head(binary: str, store: pathlib.Path) -> int:
         lines = urllib.request.urlopen(f"http://127.0.0.1:{port}/metrics").read().decode().splitlines()
         return [line for line in lines if line.startswith("perpetuo_visibility_index_bytes")]
 
-    with DevServer(binary, data=str(store), options=("--headless", "--metrics-port", str(port))) as node:
+    with DevServer(binary, data=str(store), options=(*options, "--metrics-port", str(port))) as node:
         settle(node.pids)
         before, added = index_bytes(), 0
         while index_bytes() == before:
@@ -92,6 +91,8 @@ async def questions(service: WorkflowService, side: Side) -> dict[str, tuple[Ask
         "a count by type and amount": (count, "WorkflowType = 'Refund' AND BenchAmount < 500", side.workflows // 8),
         "started before a time": (page, f"StartTime <= '{info.start_time.ToJsonString()}' AND ExecutionStatus = 'Terminated'", PAGE),
         "those that run": (page, "ExecutionStatus = 'Running'", PAGE),
+        "those that have ended": (page, "ExecutionStatus != 'Running'", PAGE),
+        "a count of those that run": (count, "ExecutionStatus = 'Running'", len(range(0, side.workflows, OPEN))),
         "a type that none has": (page, "WorkflowType = 'other'", 0),
         # Last, since they may leave much in the cache.
         "the greatest amounts": (page, "ORDER BY BenchAmount DESC", PAGE),
@@ -100,7 +101,7 @@ async def questions(service: WorkflowService, side: Side) -> dict[str, tuple[Ask
 
 
 async def end_old_ones(service: WorkflowService, workflows: int) -> None:
-    """That wakes all segments."""
+    """That wakes the segments that have them."""
     for number in range(0, workflows, workflows // ENDED // OPEN * OPEN)[:ENDED]:
         request = wf.TerminateWorkflowExecutionRequest(namespace="default", workflow_execution={"workflow_id": f"w-{number}"})
         await service.terminate_workflow_execution(request)
@@ -109,10 +110,7 @@ async def end_old_ones(service: WorkflowService, workflows: int) -> None:
 
 
 async def costs(side: Side) -> dict[str, dict]:
-    copy = side.store.with_name("copy")
-    shutil.rmtree(copy, ignore_errors=True)
-    shutil.copytree(side.store, copy)
-    with DevServer(new_copy(side.server), data=str(copy), options=("--headless",)) as node:
+    with copy_of(str(side.store)) as data, DevServer(new_copy(side.server), data=data, options=("--headless",)) as node:
         settle(node.pids)
         reports = {"when it has started": {"MB": resident_bytes(node.process.pid) / 1e6}}
         service = (await Client.connect(node.address)).workflow_service
@@ -129,7 +127,8 @@ async def costs(side: Side) -> dict[str, dict]:
         reports["after all these"] = {"MB": resident_bytes(node.process.pid) / 1e6}
         before = exact_cpu_seconds(node.pids)
         await end_old_ones(service, side.workflows)
-        return reports | {f"{ENDED} of all ages end, and are counted": {"server CPU, ms": (exact_cpu_seconds(node.pids) - before) * 1e3}}
+        ended = {"server CPU, ms": (exact_cpu_seconds(node.pids) - before) * 1e3, "MB then": resident_bytes(node.process.pid) / 1e6}
+        return reports | {f"{ENDED} of all ages end, and are counted": ended}
 
 
 async def measure(pairs: int, ours: Side, other: Side, name: str) -> None:
@@ -146,8 +145,9 @@ async def main() -> None:
     binary, pairs, before, _ = command_line(__doc__, [])
     with tempfile.TemporaryDirectory(prefix="perpetuo-lookups-") as folder:
         ours = fill(binary, pathlib.Path(folder, "many"), MANY)
-        other = ours._replace(server=before) if before else fill(binary, pathlib.Path(folder, "few"), FEW)
+        other = fill(before or binary, pathlib.Path(folder, "other"), MANY if before else FEW)
         await measure(pairs, ours, other, "before" if before else "with 100,000")
 
 
-ending.run(main())
+if __name__ == "__main__":
+    ending.run(main())

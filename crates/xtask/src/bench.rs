@@ -70,6 +70,8 @@ pub(crate) enum Part {
     Weights,
     /// Finding a few executions among millions.
     Lookups,
+    /// Each call of the API, among a million workflows.
+    EveryCall,
     /// Lists of an archive in a directory.
     Archives,
     /// Thousands of connections or large messages at once.
@@ -144,6 +146,7 @@ pub(crate) fn bench(parts: &[Part], pairs: u32, binary: Option<PathBuf>) -> Resu
             Part::Archives
                 | Part::Callers
                 | Part::Chains
+                | Part::EveryCall
                 | Part::Lookups
                 | Part::Searches
                 | Part::Tenants
@@ -203,6 +206,7 @@ fn prepare(part: Part) -> Result<(&'static str, Option<OsString>)> {
         Part::Tenants => ("tenants.py", None),
         Part::Weights => ("weights.py", None),
         Part::Lookups => ("lookups.py", None),
+        Part::EveryCall => ("every_call.py", None),
         Part::Archives => ("archives.py", None),
         Part::Crowds => ("crowds.py", None),
         Part::Callers => ("callers.py", None),
