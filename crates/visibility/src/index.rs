@@ -20,8 +20,10 @@ mod cache;
 mod runs;
 mod segment;
 mod shelf;
+mod weight;
 mod zones;
 
+mod head;
 mod named;
 mod names;
 mod narrow;
@@ -70,7 +72,7 @@ use crate::turn::Turn;
 /// See [`Inner::head_rows`].
 const HEAD_ROWS: usize = 4096;
 
-/// Changes that may wait before a writer has to take them out itself.
+/// The [`weight`] of the changes that may wait before a writer has to take them out itself.
 const INBOX_MAX: usize = 1 << 16;
 
 /// See the module. Cheap to clone.
@@ -83,7 +85,7 @@ struct Inner {
     rows: Arc<dyn Rows>,
     shelf: Shelf,
     tallies: Tallies,
-    /// A head with as many rows becomes a segment.
+    /// A head of this [`weight`] becomes a segment.
     head_rows: usize,
     inbox: Mutex<Inbox>,
     /// Locked before the inbox, so that changes stay in order.
@@ -93,8 +95,17 @@ struct Inner {
 #[derive(Default)]
 struct Inbox {
     changes: Vec<(u64, Op)>,
+    /// Of all of them.
+    weight: usize,
     /// Of the next list of changes in the store.
     number: u64,
+}
+
+impl Inbox {
+    fn take(&mut self) -> Vec<(u64, Op)> {
+        self.weight = 0;
+        std::mem::take(&mut self.changes)
+    }
 }
 
 #[derive(Default)]
@@ -127,12 +138,12 @@ impl Index {
         head_rows: usize,
         cache_bytes_max: usize,
     ) -> Result<Self, Error> {
-        assert!(head_rows <= ROWS_MAX / 2, "a head becomes one segment");
+        assert!(upkeep::HEADS * head_rows <= ROWS_MAX, "what is sealed becomes one segment");
         // A piece is as large as a block of the store. Tests have smaller heads, and so meet both in small segments.
         let shelf =
-            Shelf::new(kv, cache_bytes_max, Sizes { zoned_rows_min: head_rows / 4, piece_bytes: 8 * head_rows });
+            Shelf::new(kv, cache_bytes_max, Sizes { zoned_weight_min: head_rows / 4, piece_bytes: 8 * head_rows });
         let number = shelf.next_number()?;
-        let inbox = Mutex::new(Inbox { changes: Vec::new(), number });
+        let inbox = Mutex::new(Inbox { number, ..Inbox::default() });
         let state = Mutex::new(State { building: Some(Building::new(number)), ..State::default() });
         Ok(Self { inner: Arc::new(Inner { rows, shelf, tallies: Tallies::new(), head_rows, inbox, state }) })
     }
@@ -150,10 +161,12 @@ impl Index {
 
     /// What was written, for each key in order, and under which number it is noted.
     fn take_in(&self, number: u64, changes: Vec<Op>) {
+        let weight = |change: &Op| if let Op::Put { value, .. } = change { weight::of_row(value.len()) } else { 1 };
         let waiting = {
             let mut inbox = self.inbox();
+            inbox.weight += changes.iter().map(weight).sum::<usize>();
             inbox.changes.extend(changes.into_iter().map(|change| (number, change)));
-            inbox.changes.len()
+            inbox.weight
         };
         if waiting > INBOX_MAX
             && let Err(error) = self.settled().map(drop)
@@ -202,7 +215,7 @@ impl Index {
         let Some(space) = state.spaces.get(namespace_id) else {
             return Some(View { index, head: Vec::new(), parts: Vec::new() });
         };
-        let head = space.head.iter().filter_map(|(key, recent)| Some((cell_of(key)?, Arc::clone(&recent.row))));
+        let head = space.head.rows().iter().filter_map(|(key, recent)| Some((cell_of(key)?, Arc::clone(&recent.row))));
         Some(View { index, head: head.collect(), parts: space.parts.as_slice().to_vec() })
     }
 }

@@ -24,7 +24,7 @@ const SCHEDULE_ID: &str = "ScheduleId";
 const RESERVED_PREFIX: &str = "Temporal";
 const LOW_CARDINALITY_PREFIX: &str = "TemporalLowCardinalityKeyword";
 
-/// In all texts that a query searches for. Each is compared with every word of a value, without a pause.
+/// In all texts that a query searches for. Each is looked for in a value without a pause.
 const WORDS_MAX: usize = 10_000;
 
 /// What was asked for.

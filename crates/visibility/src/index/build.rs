@@ -4,7 +4,8 @@
 //! What changes meanwhile comes by the inbox and is newer than what is read here, so a row is
 //! taken only where nothing is known of its run; and one that was deleted must not come back.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use api::Error;
 use base::CELLS;
@@ -116,16 +117,20 @@ impl Index {
     fn recover(&self, from: u64) -> Result<bool, ShelfError> {
         let shelf = &self.inner.shelf;
         let Some(segments) = shelf.segments()? else { return Ok(false) };
-        let mut changes = Vec::new();
+        // With the last list that has each.
+        let (mut keys, mut numbers) = (BTreeMap::new(), Vec::new());
         for (number, noted) in shelf.changes()?.into_iter().filter(|(number, _)| *number < from) {
             if !noted.ranges.is_empty() {
                 // What was deleted, and what was written there again, cannot be told apart.
                 return Ok(false);
             }
-            for key in noted.keys {
-                let row = shelf.row(&key)?;
-                changes.push((number, key, row));
-            }
+            keys.extend(noted.keys.into_iter().map(|key| (key, number)));
+            numbers.push(number);
+        }
+        let mut changes = Vec::new();
+        for (key, number) in keys {
+            let row = shelf.row(&key)?.map(|value| RecentRow::new(&*self.inner.rows, &key, &value));
+            changes.push((number, key, row));
         }
         shelf.sweep(|id| segments.iter().any(|(stored, _)| stored.id == id))?;
         let mut state = self.settled()?;
@@ -135,6 +140,7 @@ impl Index {
             let namespace_id = stored.namespace_id().to_owned();
             state.spaces.change(&namespace_id, |space| space.parts.push(Part::kept(stored, alive)));
         }
+        numbers.into_iter().for_each(|number| state.noted.mention(number));
         let result = self.catch_up(&mut state, &building, changes);
         if result.is_err() {
             state.begin_anew(from);
@@ -147,24 +153,25 @@ impl Index {
         &self,
         state: &mut State,
         building: &Building,
-        changes: Vec<(u64, Bytes, Option<Bytes>)>,
+        changes: Vec<(u64, Bytes, Option<RecentRow>)>,
     ) -> Result<(), ShelfError> {
         let rows = &self.inner.rows;
         for (start, end) in &building.gone_ranges {
             state.outdate_range(&self.inner, start, end)?;
         }
-        let recent: Vec<Bytes> = state.spaces.with_heads().flat_map(|(_, space)| space.head.keys().cloned()).collect();
+        let recent: Vec<Bytes> =
+            state.spaces.with_heads().flat_map(|(_, space)| space.head.rows().keys().cloned()).collect();
         state
             .unsettled
             .extend(recent.iter().chain(&building.gone).filter_map(|key| rows.run(key)).map(Change::Outdated));
         for (number, key, row) in changes {
-            state.noted.mention(number);
             let Some(run) = rows.run(&key) else { continue };
             let space = state.spaces.get(&run.namespace_id);
-            if !space.is_some_and(|space| space.head.contains_key(&key)) && !building.is_gone(&key) {
-                let change =
-                    row.map_or_else(|| Op::Delete { key: key.clone() }, |value| Op::Put { key: key.clone(), value });
-                state.unsettled.push_back(Change::Written(number, change));
+            if !space.is_some_and(|space| space.head.rows().contains_key(&key)) && !building.is_gone(&key) {
+                state.unsettled.push_back(match row {
+                    Some(row) => Change::Found(number, key, Arc::new(row)),
+                    None => Change::Written(number, Op::Delete { key }),
+                });
             }
         }
         Ok(())
@@ -187,7 +194,7 @@ impl Index {
             let is_known =
                 state.spaces.get(&run.namespace_id).is_some_and(|space| space.holds(&key, name).expect(AWAKE));
             if !is_known && !building.is_gone(&key) {
-                state.put(&key, &run, RecentRow::decoded(info), number).expect(AWAKE);
+                state.put(&key, &run, Arc::new(RecentRow::decoded(info)), number).expect(AWAKE);
             }
             building.rows += 1;
         }
@@ -197,7 +204,7 @@ impl Index {
             return Ok(true);
         }
         // What is in heads was not noted when it was written, or is so no more.
-        let keys = state.spaces.with_heads().flat_map(|(_, space)| space.head.keys());
+        let keys = state.spaces.with_heads().flat_map(|(_, space)| space.head.rows().keys());
         let keys: Vec<Op> = keys.map(|key| Op::Delete { key: key.clone() }).collect();
         state.spaces.set_noted(number);
         state.noted.replace_all(number, keys.len());

@@ -15,7 +15,7 @@ use super::{Index, Space};
 const MERGED: usize = 16;
 /// The same of stragglers. They are a small part of all rows, and each query visits each segment.
 const STRAGGLERS_MERGED: usize = 4;
-/// A merge of as many rows as so many heads have is large. What comes of a smaller one is merged again.
+/// A merge with the [weight](super::weight) of so many heads is large. What comes of a smaller one is merged again.
 const LARGE_HEADS: usize = 4;
 
 /// A new segment, and for each of its rows where that comes from: segment and row.
@@ -25,8 +25,8 @@ impl Index {
     /// False: none is due.
     pub(super) fn merge(&self, retired: &mut Vec<Arc<Stored>>) -> Result<bool, ShelfError> {
         // Tests have smaller heads, and so get to full segments.
-        let rows_max = ROWS_MAX.min(MERGED * self.inner.head_rows - 1);
-        let Some((namespace_id, old)) = self.locked().spaces.first_to_merge(|space| space.due(rows_max)) else {
+        let weight_max = ROWS_MAX.min(MERGED * self.inner.head_rows - 1);
+        let Some((namespace_id, old)) = self.locked().spaces.first_to_merge(|space| space.due(weight_max)) else {
             return Ok(false);
         };
         let new = self.merged(&namespace_id, &old)?;
@@ -68,8 +68,8 @@ impl Index {
         let mut new = Vec::new();
         for is_of_stragglers in [false, true] {
             let is_wanted = |at: usize, row| old[at].is_alive(row) && are_stragglers[at][row] == is_of_stragglers;
-            let (merged, origins) = Segment::merged(&segments, is_wanted);
-            if merged.rows > 0 {
+            if (0..old.len()).any(|at| (0..segments[at].rows).any(|row| is_wanted(at, row))) {
+                let (merged, origins) = Segment::merged(&segments, is_wanted);
                 let id = self.locked().new_segment_id();
                 let (mut stored, runs) = self.inner.shelf.put(id, namespace_id, &merged)?;
                 stored.set_of_stragglers(is_of_stragglers);
@@ -83,38 +83,39 @@ impl Index {
 /// By segment and row.
 fn stragglers(old: &[Part], segments: &[Segment], head_rows: usize) -> Vec<Vec<bool>> {
     let are_apart = old.iter().all(|part| part.stored.is_of_stragglers());
-    if are_apart || old.iter().map(Part::rows_alive).sum::<usize>() < LARGE_HEADS * head_rows {
+    let [rows, weight] = [Part::rows_alive, Part::weight].map(|of| old.iter().map(of).sum::<usize>());
+    if are_apart || weight < LARGE_HEADS * head_rows {
         return segments.iter().map(|segment| vec![are_apart; segment.rows]).collect();
     }
     let lives = old.iter().zip(segments).map(|(part, segment)| {
-        (0..segment.rows).map(|row| Life::of(segment, row).filter(|_| part.is_alive(row))).collect()
+        (0..segment.rows).map(|row| part.is_alive(row).then(|| Life::of(segment, row))?).collect()
     });
     let lives: Vec<Vec<Option<Life>>> = lives.collect();
-    let usual = Usual::of(lives.iter().flatten().flatten().copied().collect(), head_rows);
+    let usual = Usual::of(lives.iter().flatten().flatten().copied().collect(), head_rows * rows / weight);
     let is_straggler = |life: &Option<Life>| !life.zip(usual.as_ref()).is_some_and(|(life, usual)| usual.has(life));
     lives.iter().map(|lives| lives.iter().map(is_straggler).collect()).collect()
 }
 
 impl Space {
     /// The segments to be merged next, in their order.
-    fn due(&self, rows_max: usize) -> Option<Vec<Part>> {
+    fn due(&self, weight_max: usize) -> Option<Vec<Part>> {
         let all = self.parts.as_slice();
         if let Some(part) = all.iter().find(|part| part.rows_alive() * 2 <= part.stored.rows()) {
             return Some(vec![part.clone()]);
         }
-        // Sizes that differ by less than a factor of 16. Those of half a full one or more stay as they are.
-        let class = |part: &Part| (2 * part.rows_alive()).max(1).ilog(MERGED);
+        // Weights that differ by less than a factor of 16. Those of half a full one or more stay as they are.
+        let class = |part: &Part| (2 * part.weight()).max(1).ilog(MERGED);
         let classes = (0..=ROWS_MAX.ilog(MERGED)).flat_map(|class| [(class, false), (class, true)]);
         let mut due = classes.filter_map(|wanted @ (_, is_of_stragglers)| {
             let is_wanted = |part: &&Part| {
-                (class(part), part.stored.is_of_stragglers()) == wanted && 2 * part.rows_alive() < rows_max
+                (class(part), part.stored.is_of_stragglers()) == wanted && 2 * part.weight() < weight_max
             };
             let count = if is_of_stragglers { STRAGGLERS_MERGED } else { MERGED };
             let parts: Vec<&Part> = all.iter().filter(is_wanted).take(count).collect();
-            let mut rows = 0;
+            let mut weight = 0;
             let fits = |part: &&Part| {
-                rows += part.rows_alive();
-                rows <= rows_max
+                weight += part.weight();
+                weight <= weight_max
             };
             (parts.len() == count).then(|| parts.into_iter().take_while(fits).cloned().collect())
         });

@@ -57,8 +57,7 @@ async fn narrow(column: Option<&Texts>, condition: &Condition, rows: &mut Marks,
         None if condition.is_met(None) => {}
         None => rows.clear(),
         Some(column) if rows.len() < column.looks_to_choose(condition) => {
-            let value = |row| texts::value_of(column.get(row)?, condition.field.kind());
-            rows.keep(turn, condition.looks(), |row| condition.is_met(value(row).as_ref())).await;
+            rows.keep(turn, condition.looks(), |row| texts::meets(column.get(row), condition)).await;
         }
         Some(column) => column.chosen(condition, turn).await.narrow(rows),
     }

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::runs::{RunName, Runs};
 use super::shelf::{Shelf, Stored};
+use super::weight;
 use super::zones::Zones;
 use crate::filter::Filter;
 use crate::marks::Marks;
@@ -71,6 +72,12 @@ impl Part {
 
     pub(super) fn rows_alive(&self) -> usize {
         self.stored.rows() - self.dead
+    }
+
+    /// The [`weight`] of those, if they are like the others.
+    pub(super) fn weight(&self) -> usize {
+        let (alive, rows) = (self.rows_alive(), self.stored.rows().max(1));
+        weight::of_columns(alive, self.stored.size_bytes() * alive as u64 / rows as u64)
     }
 
     pub(super) fn is_alive(&self, row: usize) -> bool {

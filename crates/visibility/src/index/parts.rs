@@ -131,7 +131,7 @@ mod tests {
             let execution = Some(WorkflowExecution { workflow_id: "w".to_owned(), run_id: run_id.clone() });
             Cow::Owned(Document { info: WorkflowExecutionInfo { execution, ..Default::default() } })
         });
-        let stored = Shelf::new(Arc::new(MemoryKv::new()), 0, Sizes { zoned_rows_min: 0, piece_bytes: 1000 })
+        let stored = Shelf::new(Arc::new(MemoryKv::new()), 0, Sizes { zoned_weight_min: 0, piece_bytes: 1000 })
             .put(id, "n", &Segment::of("n", documents))
             .unwrap();
         (Part::new(stored), run_ids.iter().map(|run_id| RunName::of("w", run_id)).collect())

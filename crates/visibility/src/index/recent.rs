@@ -4,12 +4,15 @@
 use std::borrow::Cow;
 use std::sync::OnceLock;
 
+use prost::Message;
+use temporalio_protos::temporal::api::common::v1::Payload;
 use temporalio_protos::temporal::api::workflow::v1::WorkflowExecutionInfo;
 
+use super::weight;
 use crate::document::Document;
 use crate::rows::Rows;
 
-/// A larger one is decoded at once, which leaves its memo behind: that may have megabytes, and a head has thousands of rows.
+/// A larger one is decoded at once, which leaves its memo behind: that may have megabytes.
 const STORED_BYTES_MAX: usize = 2 << 10;
 
 /// See the module.
@@ -17,16 +20,18 @@ pub(super) struct RecentRow {
     /// The key, then the value.
     stored: Box<[u8]>,
     key_bytes: usize,
+    weight: usize,
     /// `Some(None)`: it cannot be read.
     document: OnceLock<Option<Box<Document>>>,
 }
 
 impl RecentRow {
     pub(super) fn new(rows: &dyn Rows, key: &[u8], value: &[u8]) -> Self {
+        let weight = weight::of_row(value.len());
         if value.len() > STORED_BYTES_MAX {
-            return Self::without_bytes(decode(rows, key, value));
+            return Self::without_bytes(weight, decode(rows, key, value));
         }
-        Self { stored: [key, value].concat().into(), key_bytes: key.len(), document: OnceLock::new() }
+        Self { stored: [key, value].concat().into(), key_bytes: key.len(), weight, document: OnceLock::new() }
     }
 
     #[cfg(test)]
@@ -36,11 +41,16 @@ impl RecentRow {
 
     /// One that somebody has read already.
     pub(super) fn decoded(info: WorkflowExecutionInfo) -> Self {
-        Self::without_bytes(Some(document_of(info)))
+        Self::without_bytes(weight::of_row(info.encoded_len()), Some(document_of(info)))
     }
 
-    fn without_bytes(document: Option<Document>) -> Self {
-        Self { stored: Box::default(), key_bytes: 0, document: document.map(Box::new).into() }
+    fn without_bytes(weight: usize, document: Option<Document>) -> Self {
+        Self { stored: Box::default(), key_bytes: 0, weight, document: document.map(Box::new).into() }
+    }
+
+    /// See [`weight`].
+    pub(super) fn weight(&self) -> usize {
+        self.weight
     }
 
     pub(super) fn is_decoded(&self) -> bool {
@@ -79,5 +89,9 @@ fn decode(rows: &dyn Rows, key: &[u8], value: &[u8]) -> Option<Document> {
 fn document_of(mut info: WorkflowExecutionInfo) -> Document {
     // Shown, but never looked for: pages are made from the rows.
     info.memo = None;
+    // Nor is their metadata, which takes many times its bytes.
+    for payload in info.search_attributes.iter_mut().flat_map(|attributes| attributes.indexed_fields.values_mut()) {
+        *payload = Payload { data: std::mem::take(&mut payload.data), ..Payload::default() };
+    }
     Document { info }
 }

@@ -3,19 +3,19 @@
 //! A change puts its run out of date in the segments of its time. One of those may [rest](super::part): then nothing
 //! is read under the lock. The change and all behind it wait, and whoever needs them wakes the segment and goes on.
 
-use std::collections::btree_map::Entry;
 use std::sync::{Arc, MutexGuard};
 
 use bytes::Bytes;
 use storage::{KvError, Op};
 
 use super::build::Building;
+use super::head::Recent;
 use super::part::Resting;
 use super::recent::RecentRow;
 use super::runs::RunName;
 use super::segment::{CELL, RUN_ID, WORKFLOW_ID};
 use super::shelf::{ShelfError, Stored};
-use super::spaces::{Recent, Space};
+use super::spaces::Space;
 use super::{Index, Inner, State};
 use crate::rows::Run;
 
@@ -23,6 +23,8 @@ use crate::rows::Run;
 pub(super) enum Change {
     /// With the number of the list in which it is noted.
     Written(u64, Op),
+    /// A start has read the row of this key, which is noted in that list.
+    Found(u64, Bytes, Arc<RecentRow>),
     /// The head took that when there were no segments.
     Outdated(Run),
 }
@@ -42,7 +44,7 @@ impl Index {
         let mut state = self.locked();
         // No more is taken out before that: it is the inbox that has a bound.
         state.take_unsettled(&self.inner)?;
-        let changes = std::mem::take(&mut self.inbox().changes);
+        let changes = self.inbox().take();
         state.queue(changes);
         state.take_unsettled(&self.inner)?;
         Ok(state)
@@ -104,9 +106,12 @@ impl State {
                 self.spaces.change(&run.namespace_id, |space| space.parts.outdate(RunName::from(run)))
             }
             Change::Written(number, Op::Put { key, value }) => match inner.rows.run(key) {
-                Some(run) => self.put(key, &run, RecentRow::new(&*inner.rows, key, value), *number),
+                Some(run) => self.put(key, &run, Arc::new(RecentRow::new(&*inner.rows, key, value)), *number),
                 None => Ok(()),
             },
+            Change::Found(number, key, row) => {
+                inner.rows.run(key).map_or(Ok(()), |run| self.put(key, &run, Arc::clone(row), *number))
+            }
             Change::Written(_, Op::Delete { key }) => self.delete(key, inner.rows.run(key)),
             Change::Written(number, Op::DeleteRange { start, end }) => {
                 self.delete_range(inner, *number, start, end);
@@ -157,11 +162,9 @@ impl State {
 
     fn head_keys(&self, start: &Bytes, end: &Bytes) -> Vec<(String, Bytes)> {
         let range = (start.clone()..end.clone(), start < end);
-        let keys = self
-            .spaces
-            .with_heads()
-            .filter(|_| range.1)
-            .flat_map(|(id, space)| space.head.range(range.0.clone()).map(|(key, _)| (id.to_owned(), key.clone())));
+        let keys = self.spaces.with_heads().filter(|_| range.1).flat_map(|(id, space)| {
+            space.head.rows().range(range.0.clone()).map(|(key, _)| (id.to_owned(), key.clone()))
+        });
         keys.collect()
     }
 
@@ -170,18 +173,10 @@ impl State {
         self.spaces.change_all(|space| outdate_range(space, inner, start, end))
     }
 
-    pub(super) fn put(&mut self, key: &[u8], run: &Run, row: RecentRow, noted: u64) -> Result<(), Resting> {
-        let recent = Recent { row: Arc::new(row), noted };
-        // The key may be part of something larger, which must not be kept for its sake.
-        let before =
-            self.spaces.change(&run.namespace_id, |space| match space.head.entry(Bytes::copy_from_slice(key)) {
-                Entry::Occupied(mut entry) => Ok(Some(entry.insert(recent))),
-                Entry::Vacant(entry) => {
-                    space.parts.outdate(RunName::from(run))?;
-                    entry.insert(recent);
-                    Ok(None)
-                }
-            })?;
+    pub(super) fn put(&mut self, key: &[u8], run: &Run, row: Arc<RecentRow>, noted: u64) -> Result<(), Resting> {
+        let before = self.spaces.change(&run.namespace_id, |Space { head, parts }| {
+            head.put(key, Recent { row, noted }, || parts.outdate(RunName::from(run)))
+        })?;
         self.noted.hold(noted);
         if let Some(before) = before {
             self.noted.release(before.noted);

@@ -18,7 +18,7 @@ use bytes::{Bytes, BytesMut};
 use prost::Message;
 use storage::{Batch, Kv, KvError, Op, Scan};
 
-use super::bloom::{self, Key};
+use super::bloom::{Bloom, Key};
 use super::cache::{Cache, Column, Place, cache};
 use super::names::{self, NAMES};
 use super::numbers::Numbers;
@@ -26,7 +26,9 @@ use super::packed::Packed;
 use super::runs::{Minute, RunName, Runs, span_of};
 use super::segment::{Extent, Segment};
 use super::texts::Texts;
+use super::weight;
 use super::zones::{self, Zones};
+use crate::words::UNICODE;
 
 const PREFIX: u8 = 0xF2;
 const COMPLETE: u8 = 0;
@@ -80,8 +82,8 @@ pub(super) struct Shelf {
 /// Of what is written.
 #[derive(Clone, Copy)]
 pub(super) struct Sizes {
-    /// A smaller segment gets no zones, which would take more memory than all else that is kept of it, and no Bloom filter.
-    pub(super) zoned_rows_min: usize,
+    /// A segment of less [`weight`] gets no zones, which would take more memory than all else that is kept of it, and no Bloom filter.
+    pub(super) zoned_weight_min: usize,
     /// Of large columns of [`names`].
     pub(super) piece_bytes: usize,
 }
@@ -201,10 +203,13 @@ impl Shelf {
                 pieces,
             )?;
         }
-        if segment.rows >= self.sizes.zoned_rows_min {
+        if weight::of_columns(segment.rows, record.size_bytes) >= self.sizes.zoned_weight_min {
             record.zones = zones::of(segment);
-            let name = IndexColumnName { name: RUNS.to_owned(), numbers: true, is_bloom: true, pieces: 0 };
-            self.add(id, &mut record, name, bloom::of(segment))?;
+            let Bloom { pieces, with_words } = Bloom::of(segment);
+            let worded = record.columns.iter_mut().filter(|column| with_words.contains(&column.name.as_str()));
+            worded.for_each(|column| column.unicode_of_words = UNICODE);
+            let name = IndexColumnName { name: RUNS.to_owned(), numbers: true, is_bloom: true, ..Default::default() };
+            self.add(id, &mut record, name, pieces)?;
         }
         Ok((self.stored(id, record), runs))
     }

@@ -4,21 +4,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use bytes::Bytes;
-
+use super::head::Head;
 use super::part::{Part, Resting};
 use super::parts::Parts;
-use super::recent::RecentRow;
 use super::runs::RunName;
 
 /// By the id of their namespace. None is empty.
 #[derive(Default)]
 pub(super) struct Spaces {
     all: BTreeMap<Arc<str>, Space>,
-    /// Those with rows in their head, by how many.
+    /// Those with rows in their head, by its weight.
     heads: BTreeSet<(usize, Arc<str>)>,
-    /// In all heads together.
-    head_rows: usize,
+    /// Of all heads together.
+    head_weight: usize,
     /// Whose segments have changed since they were written down.
     unwritten: BTreeSet<Arc<str>>,
     /// The same since they were found to have nothing to merge.
@@ -28,16 +26,8 @@ pub(super) struct Spaces {
 /// The executions of one namespace.
 #[derive(Default)]
 pub(super) struct Space {
-    /// By key of the row.
-    pub(super) head: BTreeMap<Bytes, Recent>,
+    pub(super) head: Head,
     pub(super) parts: Parts,
-}
-
-/// What changed lately.
-pub(super) struct Recent {
-    pub(super) row: Arc<RecentRow>,
-    /// By which list of changes.
-    pub(super) noted: u64,
 }
 
 impl Spaces {
@@ -49,11 +39,11 @@ impl Spaces {
     pub(super) fn change<T>(&mut self, id: &str, change: impl FnOnce(&mut Space) -> T) -> T {
         let id = self.all.get_key_value(id).map_or_else(|| Arc::from(id), |(id, _)| Arc::clone(id));
         let space = self.all.entry(Arc::clone(&id)).or_default();
-        let before = space.head.len();
+        let before = space.head.weight();
         let result = change(space);
-        let after = space.head.len();
+        let after = space.head.weight();
         if after != before {
-            self.head_rows = self.head_rows + after - before;
+            self.head_weight = self.head_weight + after - before;
             self.heads.remove(&(before, Arc::clone(&id)));
             self.heads.extend((after > 0).then(|| (after, Arc::clone(&id))));
         }
@@ -80,7 +70,7 @@ impl Spaces {
     pub(super) fn clear_parts(&mut self) {
         self.all.retain(|_, space| {
             space.parts = Parts::default();
-            !space.head.is_empty()
+            !space.head.rows().is_empty()
         });
     }
 
@@ -88,18 +78,18 @@ impl Spaces {
         self.all.values().flat_map(|space| space.parts.as_slice())
     }
 
-    /// Those with rows in their head, the fullest first.
+    /// Those with rows in their head, the heaviest first.
     pub(super) fn with_heads(&self) -> impl Iterator<Item = (&str, &Space)> {
         self.heads.iter().rev().map(|(_, id)| (&**id, &self.all[id]))
     }
 
-    pub(super) fn head_rows(&self) -> usize {
-        self.head_rows
+    pub(super) fn head_weight(&self) -> usize {
+        self.head_weight
     }
 
     /// Of all rows in heads.
     pub(super) fn set_noted(&mut self, number: u64) {
-        self.all.values_mut().flat_map(|space| space.head.values_mut()).for_each(|recent| recent.noted = number);
+        self.all.values_mut().for_each(|space| space.head.set_noted(number));
     }
 
     /// Calls `write` for each part of which rows went out of date since the last time.
@@ -126,6 +116,6 @@ impl Spaces {
 impl Space {
     pub(super) fn holds(&self, key: &[u8], name: RunName) -> Result<bool, Resting> {
         let mut found = self.parts.as_slice().iter().filter_map(|part| part.row_of(name).transpose());
-        Ok(self.head.contains_key(key) || found.next().transpose()?.is_some())
+        Ok(self.head.rows().contains_key(key) || found.next().transpose()?.is_some())
     }
 }

@@ -1,12 +1,14 @@
 //! The index against the dumb model: the walk over all rows that answers while there is no
 //! index. Both get the same requests and must give the same bytes.
 
+mod heavy;
 mod names;
 mod narrow;
 mod rest;
 mod room;
 mod stragglers;
 mod tally;
+mod words;
 mod zones;
 
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -27,7 +29,6 @@ use temporalio_protos::temporal::api::workflowservice::v1::{
 };
 use tokio::time::Instant;
 
-use super::recent::RecentRow;
 use super::*;
 use crate::rows::{RowsPage, Run};
 use crate::service::Service;
@@ -139,7 +140,7 @@ impl Dice {
         let fields = (0..self.below(5)).map(|_| {
             let (name, values) = self.pick::<(&str, &[&str])>(&[
                 ("Color", &["\"red\"", "\"reddish\"", "\"blue\"", "[\"red\"]", "\"\"", "7", "null"]),
-                ("Tags", &["[\"a\"]", "[\"a\",\"b\"]", "[\"b\",\"ab\"]", "[]", "\"a\"", "[null]"]),
+                ("Tags", &["[\"a\"]", "[\"a\",\"b\"]", "[\"b\",\"ab\"]", "[]", "\"a\"", "[null]", "[\"\\u0061\"]"]),
                 ("Note", &["\"A quick brown fox\"", "\"brown, quick\"", "\"Foxes\"", "\"\""]),
                 ("Size", &["1", "2", "-3", "2.5", "\"large\"", "[2]", "99999999999999999999"]),
                 ("Price", &["1", "2.5", "-0.5", "1e3"]),
@@ -164,6 +165,7 @@ impl Dice {
             status: if is_closed { 2 + i32::try_from(self.below(4)).expect("small") } else { 1 },
             history_length: self.below(20).cast_signed(),
             search_attributes: Some(SearchAttributes { indexed_fields: fields }),
+            memo: (self.below(16) == 0).then(|| memo(self.pick(&[3000, 20_000]))),
             ..WorkflowExecutionInfo::default()
         }
     }
@@ -197,7 +199,7 @@ impl Dice {
             (&["ExecutionDuration"], &["'2s'", "2000000005"], 8),
             (&["Tags", "BuildIds"], &["'a'", "'b'", "'v1'", "'v'"], 6),
             (&["ExecutionStatus"], &["'Running'", "'Completed'", "4"], 4),
-            (&["Note"], &["'fox'", "'fox*'", "'\"quick brown\"'"], 2),
+            (&["Note"], &["'fox'", "'fox*'", "'\"quick brown\"'", "'FOXES'", "'\"brown f*\" dog'"], 2),
             (&["Urgent"], &["true", "false"], 2),
             (&["TemporalNamespaceDivision"], &["'hidden'"], 4),
         ]);
@@ -264,6 +266,10 @@ impl Dice {
             unwanted_bytes_min: 0,
         }
     }
+}
+
+fn memo(bytes: usize) -> Memo {
+    Memo { fields: [("note".to_owned(), Payload { data: vec![0; bytes], ..Payload::default() })].into() }
 }
 
 fn custom() -> std::collections::HashMap<String, i32> {
@@ -537,7 +543,7 @@ fn the_upkeep_looks_only_at_namespaces_that_have_changed_and_forgets_empty_ones(
     };
     (0..40).for_each(|namespace| write(namespace, 0..3, true));
     small.catch_up();
-    assert_eq!(small.index.locked().spaces.head_rows(), 15, "no head was full, but all together");
+    assert_eq!(small.index.locked().spaces.head_weight(), 15, "no head was full, but all together");
     assert_eq!(looks(), (0, 0));
     write(9, 3..4, true);
     write(9, 3..4, false);
@@ -548,18 +554,7 @@ fn the_upkeep_looks_only_at_namespaces_that_have_changed_and_forgets_empty_ones(
     small.catch_up();
     let state = small.index.locked();
     assert!((0..40).all(|namespace| state.spaces.get(&namespace.to_string()).is_none()));
-    assert_eq!((state.spaces.head_rows(), state.spaces.with_heads().count()), (0, 0));
-}
-
-#[test]
-fn a_head_does_not_keep_large_memos() {
-    let rows = Stored::in_store(&Arc::new(MemoryKv::new()));
-    let run = Run { namespace_id: "one".to_owned(), workflow_id: "w".to_owned(), run_id: "r".to_owned() };
-    let fields = [("note".to_owned(), Payload { data: vec![0; 1 << 20], ..Payload::default() })].into();
-    let info = WorkflowExecutionInfo { history_length: 7, memo: Some(Memo { fields }), ..Default::default() };
-    let row = RecentRow::new(&*rows, &rows.key(&run), &info.encode_to_vec());
-    assert_eq!(row.stored_bytes(), 0);
-    assert_eq!(row.document(&*rows).expect("a row").info, WorkflowExecutionInfo { memo: None, ..info });
+    assert_eq!((state.spaces.head_weight(), state.spaces.with_heads().count()), (0, 0));
 }
 
 #[tokio::test]

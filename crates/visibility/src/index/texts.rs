@@ -36,6 +36,8 @@ const UUID: u8 = b'u';
 const SEARCH_LOOKS: usize = 32;
 /// So many are searched for without a pause. For more, each entry is looked for among them.
 const SEARCHED_MAX: usize = 256;
+/// To look for more keywords in the JSON of a list costs as much as to decode it.
+const SOUGHT_MAX: usize = 8;
 /// So many entries are chosen or not, and then gone through, for the price of one look.
 const FILLED_PER_LOOK: usize = 128;
 
@@ -95,6 +97,11 @@ fn canonical_uuid(text: &str) -> Option<uuid::Uuid> {
     uuid::Uuid::try_parse(text).ok()
 }
 
+/// Its bytes, unchecked. None: it is no string, or a UUID.
+pub(super) fn plain_text_of(entry: &[u8]) -> Option<&[u8]> {
+    entry.strip_prefix(&[TEXT])
+}
+
 pub(super) fn text_of(entry: &[u8]) -> Option<Cow<'_, str>> {
     let (tag, rest) = entry.split_first()?;
     match *tag {
@@ -118,6 +125,23 @@ pub(super) fn value_of(entry: &[u8], kind: AttributeType) -> Option<Value> {
         (JSON, _) => typed(rest, kind),
         _ => None,
     }
+}
+
+/// Whether a row with this entry meets the condition.
+pub(super) fn meets(entry: Option<&[u8]>, condition: &Condition) -> bool {
+    let entry = entry.filter(|entry| !is_list_without(entry, condition));
+    condition.is_met(entry.and_then(|entry| value_of(entry, condition.field.kind())).as_ref())
+}
+
+/// Whether it is seen without decoding that a list has none of the keywords asked for. Then it is as good as no list.
+fn is_list_without(entry: &[u8], condition: &Condition) -> bool {
+    let (Test::In(set), AttributeType::KeywordList) = (&condition.test, condition.field.kind()) else { return false };
+    if condition.test.lists_more_than(SOUGHT_MAX) {
+        return false;
+    }
+    // Without an escape, a keyword stands in JSON as it is.
+    let lacks = |json: &str| set.values().all(|value| matches!(value, Value::Text(text) if !json.contains(text)));
+    std::str::from_utf8(entry).is_ok_and(|json| !json.contains('\\') && lacks(json))
 }
 
 /// Whether all entries of this one's sort are values of the type, and in their order.
@@ -237,6 +261,10 @@ impl Texts {
         &self.bytes[if code > 1 { end(code - 2) } else { 0 }..end(code - 1)]
     }
 
+    pub(super) fn each_entry(&self) -> impl Iterator<Item = &[u8]> {
+        (1..=self.entries()).map(|code| self.entry(code))
+    }
+
     pub(super) fn code(&self, row: usize) -> usize {
         usize::try_from(self.codes.get(row)).unwrap_or(0)
     }
@@ -271,7 +299,7 @@ impl Texts {
             }
         }
         for code in left {
-            table[code] = condition.is_met(value_of(self.entry(code), condition.field.kind()).as_ref());
+            table[code] = meets(Some(self.entry(code)), condition);
             if turn.is_over_after(condition.looks()) {
                 turn.pause().await;
             }

@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::part::Part;
 use super::runs::RunName;
-use super::segment::{ROWS_MAX, Segment};
+use super::segment::Segment;
 use super::shelf::{Shelf, ShelfError, Stored};
 use super::{Index, State};
 
@@ -25,8 +25,8 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// How often the log tells how far the index is.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
-/// All heads together have room for so many full ones.
-const HEADS: usize = 4;
+/// All heads together have room for so many full ones. Nor is more sealed at once, when the upkeep is late.
+pub(super) const HEADS: usize = 4;
 /// Only so many are decoded ahead. The others have a small part of all rows each, and may be thousands that nobody lists.
 const DECODED_HEADS: usize = 16;
 /// So many lists of changes that nothing of is left are removed from the store.
@@ -98,7 +98,7 @@ impl Index {
             return Ok(());
         }
         let fullest = state.spaces.with_heads().take(DECODED_HEADS);
-        let rows = fullest.flat_map(|(_, space)| space.head.values()).map(|recent| &recent.row);
+        let rows = fullest.flat_map(|(_, space)| space.head.rows().values()).map(|recent| &recent.row);
         let rows: Vec<_> = rows.filter(|row| !row.is_decoded()).map(Arc::clone).collect();
         drop(state);
         for row in rows {
@@ -107,18 +107,16 @@ impl Index {
         Ok(())
     }
 
-    /// Makes a segment of the largest head, if there are too many rows in heads.
+    /// Makes a segment of the heaviest head, if it is full or all together are.
     fn seal(&self) -> Result<bool, ShelfError> {
         let (namespace_id, head, id) = {
             let mut state = self.settled()?;
             let Some((namespace_id, space)) = state.spaces.with_heads().next() else { return Ok(false) };
             let head_rows = self.inner.head_rows;
-            if space.head.len() < head_rows && state.spaces.head_rows() < HEADS * head_rows {
+            if space.head.weight() < head_rows && state.spaces.head_weight() < HEADS * head_rows {
                 return Ok(false);
             }
-            let head = space.head.iter().take(ROWS_MAX);
-            let head: Vec<_> = head.map(|(key, recent)| (key.clone(), Arc::clone(&recent.row))).collect();
-            let namespace_id = namespace_id.to_owned();
+            let (namespace_id, head) = (namespace_id.to_owned(), space.head.first(HEADS * head_rows));
             (namespace_id, head, state.new_segment_id())
         };
         let rows = &*self.inner.rows;
@@ -129,7 +127,7 @@ impl Index {
         let mut state = self.locked();
         for (key, sealed) in head {
             let space = state.spaces.get(&namespace_id);
-            let now = space.and_then(|space| space.head.get(&key));
+            let now = space.and_then(|space| space.head.rows().get(&key));
             if now.is_some_and(|now| Arc::ptr_eq(&now.row, &sealed)) {
                 state.leave_head(&namespace_id, &key);
             } else if let Some(run) = rows.run(&key) {

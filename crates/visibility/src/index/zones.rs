@@ -2,7 +2,8 @@
 //! segments, and cost more with every execution that is kept. See `docs/rfd/0047-zone-maps.md`.
 //!
 //! The open and the closed runs of a segment are a *zone* each: under load nearly every segment has some open ones, and soon
-//! none of those is alive. Of each column a zone has all values if they are few, and else the least and the greatest.
+//! none of those is alive. Of each column a zone has all values if they are few, and else the least and the greatest:
+//! by their bytes, and of times and fractions by their values.
 
 use std::cmp::Ordering;
 use std::ops::Range;
@@ -26,6 +27,9 @@ use crate::value::Value;
 /// So many values of a column are listed, if they have no more bytes than that together.
 const LISTED_MAX: usize = 16;
 const BYTES_MAX: usize = 512;
+
+/// The types whose entries are not in the order of their values. No entry is of both.
+const UNORDERED: [AttributeType; 2] = [AttributeType::Datetime, AttributeType::Double];
 
 /// Those of one segment, as a table with a row for each. It keeps those in which a run *may* meet a condition.
 pub(super) struct Zones<'a> {
@@ -69,7 +73,7 @@ fn of_numbers(column: &Numbers, rows: Range<usize>) -> IndexValues {
     }
     let are_ends = listed.len() > LISTED_MAX;
     let numbers = if are_ends { vec![least, greatest] } else { listed };
-    IndexValues { is_known: true, has_none, are_ends, numbers, entries: Vec::new() }
+    IndexValues { is_known: true, has_none, are_ends, numbers, ..IndexValues::default() }
 }
 
 fn of_texts(column: &Texts, rows: Range<usize>) -> IndexValues {
@@ -79,15 +83,36 @@ fn of_texts(column: &Texts, rows: Range<usize>) -> IndexValues {
         (1..is_used.len()).filter(|code| is_used[*code]).map(|code| column.entry(code)).collect();
     let fit = |entries: &[&[u8]]| entries.len() <= LISTED_MAX && entries.concat().len() <= BYTES_MAX;
     let are_ends = !fit(&entries);
+    let mut ends_by_value = Vec::new();
     if are_ends {
+        ends_by_value.extend(UNORDERED.into_iter().find_map(|kind| ends_as(kind, &entries)).into_iter().flatten());
         let sorts = entries.chunk_by(|left, right| left.first() == right.first());
         entries = sorts.flat_map(|sort| [sort[0], sort[sort.len() - 1]]).collect();
     }
-    if !fit(&entries) {
+    if !fit(&entries) || !fit(&ends_by_value) {
         return IndexValues::default();
     }
-    let entries = entries.into_iter().map(Bytes::copy_from_slice).collect();
-    IndexValues { is_known: true, has_none: is_used[0], are_ends, numbers: Vec::new(), entries }
+    let [entries, ends_by_value] =
+        [entries, ends_by_value].map(|entries| entries.into_iter().map(Bytes::copy_from_slice).collect());
+    IndexValues { is_known: true, has_none: is_used[0], are_ends, numbers: Vec::new(), entries, ends_by_value }
+}
+
+/// The entries with the least and the greatest value. None: one is not of the type, or they are in their order anyway.
+fn ends_as<'a>(kind: AttributeType, entries: &[&'a [u8]]) -> Option<[&'a [u8]; 2]> {
+    if entries.iter().all(|entry| texts::is_in_order(entry, kind)) {
+        return None;
+    }
+    let first = (texts::value_of(entries[0], kind)?, entries[0]);
+    let (mut least, mut greatest) = (first.clone(), first);
+    for entry in entries {
+        let value = texts::value_of(entry, kind)?;
+        if value.compared(&least.0)?.is_lt() {
+            least = (value, entry);
+        } else if value.compared(&greatest.0)?.is_gt() {
+            greatest = (value, entry);
+        }
+    }
+    Some([least.1, greatest.1])
 }
 
 impl Zones<'_> {
@@ -111,8 +136,8 @@ impl Zones<'_> {
         let mut found = Vec::new();
         for zone in self.zones[zones].iter().filter(|_| own_of(field).is_none()) {
             let Some(at) = self.column(field, field.name()) else { return Some([None, None]) };
-            let values = zone.columns.get(at).filter(|values| is_telling(values, field.kind()))?;
-            found.extend(known(values, field.kind()).into_iter().chain(values.has_none.then_some(None)));
+            let values = zone.columns.get(at)?;
+            found.extend(known(values, field.kind())?.into_iter().chain(values.has_none.then_some(None)));
         }
         let order = |left: &&Option<Value>, right: &&Option<Value>| by_key(left.as_ref(), right.as_ref(), descends);
         Some([found.iter().min_by(order)?.clone(), found.iter().max_by(order)?.clone()])
@@ -122,10 +147,10 @@ impl Zones<'_> {
 impl Table for Zones<'_> {
     async fn narrow(&self, condition: &Condition, zones: &mut Marks, turn: &mut Turn) {
         let field = &condition.field;
-        let may_have = |name| bloom::keys_for(condition, name).is_none_or(|keys| keys.into_iter().any(self.may_have));
+        let may_have = |at: usize| bloom::may_meet(condition, &self.columns[at], self.may_have);
         let may_meet = |zone: &IndexZone, name| match self.column(field, name) {
             Some(at) => zone.columns.get(at).is_none_or(|values| {
-                may_meet(values, condition) && (values.is_known && !values.are_ends || may_have(name))
+                may_meet(values, condition) && (values.is_known && !values.are_ends || may_have(at))
             }),
             None => condition.is_met(None),
         };
@@ -136,17 +161,11 @@ impl Table for Zones<'_> {
     }
 }
 
-/// Whether all values are among those that it names, or between them.
-fn is_telling(values: &IndexValues, kind: AttributeType) -> bool {
-    values.is_known && (!values.are_ends || values.entries.iter().all(|entry| texts::is_in_order(entry, kind)))
-}
-
 fn may_meet(values: &IndexValues, condition: &Condition) -> bool {
-    let kind = condition.field.kind();
-    if !is_telling(values, kind) || values.has_none && condition.is_met(None) {
+    if values.has_none && condition.is_met(None) {
         return true;
     }
-    let found = known(values, kind);
+    let Some(found) = known(values, condition.field.kind()) else { return true };
     if found.iter().any(|value| condition.is_met(value.as_ref())) {
         return true;
     }
@@ -157,9 +176,15 @@ fn may_meet(values: &IndexValues, condition: &Condition) -> bool {
         })
 }
 
-fn known(values: &IndexValues, kind: AttributeType) -> Vec<Option<Value>> {
+/// All values are among these, or between the two of a pair. None: they may be any.
+fn known(values: &IndexValues, kind: AttributeType) -> Option<Vec<Option<Value>>> {
+    let of_entries = |entries: &[Bytes]| entries.iter().map(|entry| texts::value_of(entry, kind)).collect::<Vec<_>>();
+    if values.are_ends && !values.entries.iter().all(|entry| texts::is_in_order(entry, kind)) {
+        let ends = of_entries(&values.ends_by_value);
+        return (UNORDERED.contains(&kind) && matches!(ends[..], [Some(_), Some(_)])).then_some(ends);
+    }
     let numbers = values.numbers.iter().map(|number| Some(numbers::value_of(*number, kind)));
-    numbers.chain(values.entries.iter().map(|entry| texts::value_of(entry, kind))).collect()
+    values.is_known.then(|| numbers.chain(of_entries(&values.entries)).collect())
 }
 
 /// Whether a value between these two may come out otherwise than both do.

@@ -23,7 +23,7 @@ fn segment(rows: usize, id_bytes: usize) -> Segment {
 fn each_is_what_its_column_has() {
     for (rows, id_bytes, piece_bytes) in [(3, 5, 1), (40, 900, 7), (700, 1, 33), (700, 300, 1000), (5, 1, 1000)] {
         let segment = segment(rows, id_bytes);
-        let shelf = Shelf::new(Arc::new(MemoryKv::new()), 1 << 20, Sizes { zoned_rows_min: 0, piece_bytes });
+        let shelf = Shelf::new(Arc::new(MemoryKv::new()), 1 << 20, Sizes { zoned_weight_min: 0, piece_bytes });
         let (stored, _) = shelf.put(1, "one", &segment).expect("memory takes it");
         assert_eq!(stored.offsets(WORKFLOW_ID).is_some(), rows != 5);
         let whole = shelf.read(&stored, |_, _| true).expect("memory gives it");
@@ -38,7 +38,7 @@ fn each_is_what_its_column_has() {
 #[test]
 fn one_of_them_needs_few_pieces() {
     let (kv, segment) = (Arc::new(MemoryKv::new()), segment(2000, 100));
-    let shelf = Shelf::new(Arc::clone(&kv) as _, 0, Sizes { zoned_rows_min: usize::MAX, piece_bytes: 1000 });
+    let shelf = Shelf::new(Arc::clone(&kv) as _, 0, Sizes { zoned_weight_min: usize::MAX, piece_bytes: 1000 });
     let (stored, _) = shelf.put(1, "one", &segment).expect("memory takes it");
     let pieces = kv.scan(&Scan::prefix(vec![0xF2, 4], usize::MAX)).expect("memory gives it");
     let write = |op| kv.write(Batch { ops: vec![op] }).expect("memory takes it");

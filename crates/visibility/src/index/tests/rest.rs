@@ -83,7 +83,7 @@ async fn the_removal_of_what_is_in_the_head_wakes_none() {
 }
 
 #[tokio::test]
-async fn those_of_an_older_version_do_not_tell_their_time_and_are_asked_for_every_run() {
+async fn those_of_an_older_version_do_not_tell_their_time_and_are_woken_until_the_run_is_found() {
     let small = filled();
     change_segments(&small.rows.kv, |record| record.run_ids = None);
     remove(&small, &[run(2, 0)]);

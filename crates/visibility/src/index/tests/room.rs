@@ -9,13 +9,11 @@ use super::*;
 #[tokio::test(start_paused = true)]
 async fn a_large_page_waits_for_room_and_a_small_one_does_not() {
     let small = Small::new();
-    let memo =
-        Some(Memo { fields: [("note".to_owned(), Payload { data: vec![0; 600_000], ..Payload::default() })].into() });
     let mut batch = Batch::default();
     for (namespace_id, run_id) in [("one", "a"), ("one", "b"), ("other", "c")] {
         let run = Run { namespace_id: namespace_id.to_owned(), workflow_id: "w".to_owned(), run_id: run_id.to_owned() };
         let execution = Some(WorkflowExecution { workflow_id: run.workflow_id.clone(), run_id: run.run_id.clone() });
-        let info = WorkflowExecutionInfo { execution, memo: memo.clone(), ..Default::default() };
+        let info = WorkflowExecutionInfo { execution, memo: Some(memo(600_000)), ..Default::default() };
         batch.put(small.rows.key(&run), info.encode_to_vec());
     }
     IndexedKv::new(Arc::clone(&small.rows.kv) as _, small.index.clone()).write(batch).expect("memory takes it");

@@ -89,9 +89,10 @@ impl Weeks {
         let Small { rows, index } = &self.small;
         let unbuilt = Index::new(Arc::clone(&rows.kv) as _, Arc::clone(rows) as _, 0).expect("memory gives it");
         let [walk, indexed] = [unbuilt, index.clone()].map(|index| Service::new(Arc::clone(rows) as _, index, None));
-        let list = Ask::List(ListExecutions { page_size: 20, ..Default::default() });
+        let list = |page_size| Ask::List(ListExecutions { page_size, ..Default::default() });
         for (query, ask) in [
-            ("ExecutionStatus = 'Running' ORDER BY StartTime", list),
+            ("ExecutionStatus = 'Running' ORDER BY StartTime", list(20)),
+            ("", list(500)),
             ("GROUP BY ExecutionStatus", Ask::Count(CountExecutions {})),
         ] {
             let (namespace_id, query) = ("one".to_owned(), query.to_owned());

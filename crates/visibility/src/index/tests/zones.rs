@@ -4,28 +4,29 @@ use std::borrow::Cow;
 
 use super::narrow::{condition, documents, filter, matching};
 use super::*;
-use crate::document::Document;
-use crate::index::bloom;
+use crate::document::{Document, Field};
+use crate::index::bloom::Bloom;
 use crate::index::part::Part;
 use crate::index::segment::{Segment, Times};
 use crate::list::by_key;
 use crate::query::Query;
 use crate::turn::with_pauses;
+use crate::value::Value;
 
 /// A segment, and where it is kept.
-struct Kept {
-    shelf: Shelf,
-    part: Part,
+pub(super) struct Kept {
+    pub(super) shelf: Shelf,
+    pub(super) part: Part,
 }
 
-fn part(documents: &[Document]) -> (Kept, Segment) {
+pub(super) fn part(documents: &[Document]) -> (Kept, Segment) {
     let segment = Segment::of("one", documents.iter().map(Cow::Borrowed));
-    let shelf = Shelf::new(Arc::new(MemoryKv::new()), 8 << 10, Sizes { zoned_rows_min: 0, piece_bytes: 1000 });
+    let shelf = Shelf::new(Arc::new(MemoryKv::new()), 8 << 10, Sizes { zoned_weight_min: 0, piece_bytes: 1000 });
     let part = Part::new(shelf.put(1, "one", &segment).expect("memory takes it"));
     (Kept { shelf, part }, segment)
 }
 
-fn may_match(Kept { shelf, part }: &Kept, text: &str) -> bool {
+pub(super) fn may_match(Kept { shelf, part }: &Kept, text: &str) -> bool {
     with_pauses(async |turn| part.may_match(shelf, &filter(text), |_| true, turn).await).0
 }
 
@@ -102,8 +103,8 @@ fn a_segment_may_have_any_value_if_it_has_too_many_for_a_filter_or_that_is_lost(
     const MISSING: &str = "WorkflowId = 'w-17x'";
     let (documents, _) = documents(&Dice(SeededEntropy::new(5)));
     let (segment, kv) = (Segment::of("one", documents[..100].iter().map(Cow::Borrowed)), Arc::new(MemoryKv::new()));
-    assert_eq!([100, 10_000].map(|keys_max| bloom::up_to(keys_max, &segment).len()), [0, 1]);
-    let shelf = || Shelf::new(Arc::clone(&kv) as _, 0, Sizes { zoned_rows_min: 0, piece_bytes: 1000 });
+    assert_eq!([100, 10_000].map(|keys_max| Bloom::up_to(keys_max, 0, &segment).pieces.len()), [0, 1]);
+    let shelf = || Shelf::new(Arc::clone(&kv) as _, 0, Sizes { zoned_weight_min: 0, piece_bytes: 1000 });
     let kept = Kept { shelf: shelf(), part: Part::new(shelf().put(1, "one", &segment).expect("memory takes it")) };
     assert!(!may_match(&kept, MISSING));
 
@@ -172,19 +173,55 @@ fn values_that_are_too_long_to_be_kept_may_be_any() {
     assert!(kept.part.stored.zones().zones[0].encoded_len() < 1000);
 }
 
-#[test]
-fn entries_that_are_not_in_the_order_of_their_values_may_be_any() {
-    let (mut documents, _) = documents(&Dice(SeededEntropy::new(4)));
-    for (number, document) in (1..=20).zip(&mut documents) {
-        let offset = if number == 10 { "-11:00" } else { "Z" };
-        let own = [("Price", format!("{number}.5")), ("Due", format!("\"2030-01-02T{number:02}:00:00{offset}\""))];
-        let indexed_fields =
-            own.map(|(name, json)| (name.to_owned(), Payload { data: json.into(), ..Payload::default() })).into();
+/// Twenty, with the JSON of `Price` and of `Due` by their numbers, from 1.
+fn priced_and_due(json: impl Fn(u32) -> [String; 2]) -> Vec<Document> {
+    let with_own = |(number, mut document): (u32, Document)| {
+        let payloads = json(number).map(|json| Payload { data: json.into(), ..Payload::default() });
+        let indexed_fields = ["Price", "Due"].map(str::to_owned).into_iter().zip(payloads).collect();
         document.info.search_attributes = Some(SearchAttributes { indexed_fields });
+        document
+    };
+    (1..=20).zip(documents(&Dice(SeededEntropy::new(4))).0).map(with_own).collect()
+}
+
+#[test]
+fn times_and_fractions_have_ends_by_their_values_and_not_by_their_bytes() {
+    let documents = priced_and_due(|number| {
+        let offset = [(10, "-11:00"), (11, "+11:00")].iter().find(|(of, _)| *of == number).map_or("Z", |(_, it)| it);
+        let price = [(7, "-3"), (8, "[1e2]")].iter().find(|(of, _)| *of == number).map(|(_, json)| (*json).to_owned());
+        [price.unwrap_or(format!("{number}.5")), format!("\"2030-01-02T{number:02}:00:00{offset}\"")]
+    });
+    let (kept, _) = part(&documents);
+    for (text, is_found) in [
+        ("Price >= 100", true),
+        ("Price > 100.5", false),
+        ("Price = 9.5", true),
+        ("Price < -2.5", true),
+        ("Price < -3.5", false),
+        ("Price NOT BETWEEN -4 AND 101", false),
+        ("Due > '2030-01-02T20:30:00Z'", true),
+        ("Due > '2030-01-02T21:30:00Z'", false),
+        ("Due < '2030-01-02T00:30:00Z'", true),
+        ("Due < '2030-01-01T23:30:00Z'", false),
+        ("Due IS NULL", false),
+    ] {
+        assert_eq!([!matching(&documents, text).is_empty(), may_match(&kept, text)], [is_found; 2], "{text}");
     }
-    let (kept, _) = part(&documents[..20]);
-    for text in ["Price > 15", "Due > '2030-01-02T20:30:00Z'"] {
-        assert!(!matching(&documents[..20], text).is_empty() && may_match(&kept, text), "{text}");
+    let zones = kept.part.stored.zones();
+    let ends = |kind| zones.ends(&Field::Attribute("Price".to_owned(), kind), true, 0..1);
+    assert_eq!(ends(AttributeType::Double), Some([100.0, -3.0].map(|price| Some(Value::Double(price)))));
+    assert_eq!([AttributeType::Int, AttributeType::Datetime].map(ends), [None, None], "its type may be another by now");
+}
+
+#[test]
+fn among_entries_of_another_type_times_and_fractions_may_be_any() {
+    let documents = priced_and_due(|number| match number {
+        10 => ["true".to_owned(), "\"soon\"".to_owned()],
+        _ => [format!("{number}.5"), format!("\"2030-01-02T{number:02}:00:00Z\"")],
+    });
+    let (kept, _) = part(&documents);
+    for text in ["Price > 15", "Price IS NULL", "Due > '2030-01-02T15:30:00Z'", "Due IS NULL"] {
+        assert!(!matching(&documents, text).is_empty() && may_match(&kept, text), "{text}");
     }
 }
 
