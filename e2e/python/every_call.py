@@ -19,10 +19,10 @@ from temporalio.client import Client
 import ending
 from copies import copy_of, new_copy
 from loads import bench
-from lookups import empty_head
+from lookups import OPEN, empty_head
 from processes import exact_cpu_seconds, settle
 from servers import DevServer
-from tour import LACKING, NAME, OPEN, ROWS, SCHEDULE, Caller
+from tour import LACKING, NAME, ROWS, SCHEDULE, Caller
 from turns import command_line, tell
 
 WORKFLOWS = 1_000_000

@@ -16,8 +16,6 @@ from harness import eventually
 
 # Of the workflows that are there, and of their queue.
 NAME, QUEUE = "w", "w-queue"
-# Every so many of them still waits for a worker.
-OPEN = 11
 DAY = {"seconds": 86_400}
 SCHEDULE = {
     "spec": {"interval": [{"interval": {"seconds": 3650 * 86_400}}]},

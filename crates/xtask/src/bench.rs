@@ -68,6 +68,8 @@ pub(crate) enum Part {
     Tenants,
     /// The memory of open workflows, by what they have.
     Weights,
+    /// The memory of a node whose workflows have large search attributes, and finding them by words, times and tags.
+    Attributes,
     /// Finding a few executions among millions.
     Lookups,
     /// Each call of the API, among a million workflows.
@@ -144,6 +146,7 @@ pub(crate) fn bench(parts: &[Part], pairs: u32, binary: Option<PathBuf>) -> Resu
         let needs_sdk = matches!(
             part,
             Part::Archives
+                | Part::Attributes
                 | Part::Callers
                 | Part::Chains
                 | Part::EveryCall
@@ -205,6 +208,7 @@ fn prepare(part: Part) -> Result<(&'static str, Option<OsString>)> {
         Part::Losses => ("losses.py", None),
         Part::Tenants => ("tenants.py", None),
         Part::Weights => ("weights.py", None),
+        Part::Attributes => ("attributes.py", None),
         Part::Lookups => ("lookups.py", None),
         Part::EveryCall => ("every_call.py", None),
         Part::Archives => ("archives.py", None),
