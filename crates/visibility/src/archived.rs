@@ -13,7 +13,7 @@ use crate::document::Document;
 use crate::list::PAGE_BYTES_MAX;
 use crate::query::Query;
 use crate::service::shown;
-use crate::turn::Turn;
+use crate::turn::Seats;
 
 /// Executions read at a time.
 const READ: usize = 256;
@@ -22,7 +22,7 @@ const MARGIN: Duration = Duration::from_secs(2);
 
 /// One page. It may have fewer executions than were asked for, or none, and a next page all the same.
 pub(crate) async fn list(
-    archives: &Archives,
+    (archives, seats): (&Archives, &Seats),
     namespace_id: &str,
     query: &Query,
     asked: &ListArchived,
@@ -57,7 +57,7 @@ pub(crate) async fn list(
             documents.push(Document { info: info.map_err(|error| Error::Internal(error.to_string()))? });
             places.push(closed.place);
         }
-        let matching = query.filter.matching(&Vec::from_iter(&documents), &mut Turn::new()).await;
+        let matching = query.filter.matching(&Vec::from_iter(&documents), &mut seats.turn().await).await;
         for (row, (place, document)) in places.into_iter().zip(documents).enumerate() {
             if earliest.is_some_and(|earliest| document.close_nanos() < Some(earliest)) {
                 return Ok(response(executions, String::new()));

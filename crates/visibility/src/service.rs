@@ -35,7 +35,7 @@ use crate::query::Query;
 use crate::room::Room;
 use crate::rows::{Rows, Run};
 use crate::share::{Bounds, Share, bytes_of};
-use crate::turn::{Turn, until};
+use crate::turn::{Seats, Turn, until};
 
 /// Before others are asked in the place of a node that is lost.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
@@ -49,6 +49,7 @@ pub struct Service {
     router: Option<Router>,
     archives: Archives,
     room: Room,
+    seats: Seats,
 }
 
 /// A request, understood.
@@ -65,7 +66,7 @@ struct Asked {
 impl Service {
     #[must_use]
     pub fn new(rows: Arc<dyn Rows>, index: Index, router: Option<Router>) -> Self {
-        Self { rows, index, router, archives: Archives::default(), room: Room::new(usize::MAX) }
+        Self { rows, index, router, archives: Archives::default(), room: Room::new(usize::MAX), seats: Seats::new() }
     }
 
     /// Lists what is in these, too.
@@ -159,8 +160,8 @@ impl Service {
     }
 
     async fn found(&self, asked: &Asked) -> Result<Share, Error> {
-        let turn = &mut Turn::new();
         let share = async {
+            let turn = &mut self.seats.turn().await;
             let named = self.index.view_of_named(&asked.namespace_id, &asked.query.filter, &asked.cells, turn).await?;
             let view = if named.is_some() { named } else { self.index.view(&asked.namespace_id, turn).await? };
             match (&asked.ask, view) {
@@ -208,7 +209,7 @@ impl Service {
             let info = self.rows.get(&Run { namespace_id: asked.namespace_id.clone(), workflow_id, run_id })?;
             Ok((place, info.map(|info| Document { info })))
         });
-        let mut share = Share::listed(listed, asked.bounds)?;
+        let mut share = Share::listed(listed, asked.bounds, turn).await?;
         // They may have changed a moment ago.
         share.narrow(&asked.query.filter, turn).await;
         Ok(share)
@@ -224,7 +225,7 @@ impl Service {
         let mut page = asked.page(list)?;
         self.each_matching(asked, turn, |document| page.put(Place::of(&document, &asked.query), || Some(document)))
             .await?;
-        Share::listed(page.first().into_iter().map(Ok), asked.bounds)
+        Share::listed(page.first().into_iter().map(Ok), asked.bounds, turn).await
     }
 
     /// Looks at every row of the namespace.
@@ -316,7 +317,8 @@ impl VisibilityService for Service {
             Query::parse(&request.query, &custom).map_err(|error| Error::InvalidArgument(error.to_string()))?
         };
         if let Ask::Archived(list) = &ask {
-            let page = archived::list(&self.archives, &request.namespace_id, &query, list, &custom, deadline);
+            let page =
+                archived::list((&self.archives, &self.seats), &request.namespace_id, &query, list, &custom, deadline);
             return until(deadline, page).await;
         }
         let is_whole = request.cells.is_empty();
@@ -374,6 +376,7 @@ mod tests {
 
     use super::*;
     use crate::list::PAGE_BYTES_MAX;
+    use crate::turn::with_pauses;
 
     fn asked(list: &ListExecutions) -> Asked {
         let (query, ask, deadline) = (Arc::new(Query::all()), Ask::List(list.clone()), Instant::now());
@@ -404,9 +407,9 @@ mod tests {
                     let document = Document { info };
                     page.put(Place::of(&document, &asked.query), || Some(document));
                 }
-                let share = Share::listed(page.first().into_iter().map(Ok), Bounds { may_cut, ..Bounds::default() })
-                    .expect("nothing is read");
-                Share::decode(share.encode(), &asked.query).expect("a share")
+                let (first, bounds) = (page.first().into_iter().map(Ok), Bounds { may_cut, ..Bounds::default() });
+                let (share, _) = with_pauses(async |turn| Share::listed(first, bounds, turn).await);
+                Share::decode(share.expect("nothing is read").encode(), &asked.query).expect("a share")
             };
             let page = response(&asked, nodes.iter().map(share).collect());
             pages.push(page.executions.iter().map(|info| info.history_length).collect());

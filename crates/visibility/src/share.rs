@@ -43,9 +43,10 @@ impl Share {
         Self { count: counts.total, groups: counts.into_groups(), ..Self::default() }
     }
 
-    pub(crate) fn listed(
+    pub(crate) async fn listed(
         mut first: impl ExactSizeIterator<Item = Result<Listed, Error>>,
         Bounds { may_cut, unwanted_bytes_min }: Bounds,
+        turn: &mut Turn,
     ) -> Result<Self, Error> {
         let (mut listed, mut bytes) = (Vec::new(), 0);
         while (bytes < PAGE_BYTES_MAX || !may_cut)
@@ -56,6 +57,7 @@ impl Share {
                 return Ok(Self { is_unwanted: true, ..Self::default() });
             }
             listed.push((place, document));
+            turn.step_seated().await;
         }
         Ok(Self { listed, is_cut: first.len() > 0, ..Self::default() })
     }

@@ -1,27 +1,80 @@
-//! A query shares its thread with shards and other calls, however long it takes.
+//! Queries share their threads with shards and other calls, however long they take and however many they are.
+//!
+//! ```text
+//! waits in line ─▶ has a seat: one turn ─▶ the runtime looks at its sockets ─▶ gives up the seat ─┐
+//!       ▲────────────────────────────────────────────────────────────────────────────────────────┘
+//! ```
+//! Those that have had little time so far have seats of their own. See `docs/rfd/0062-seats.md`.
 
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use api::Error;
+use tokio::runtime::Handle;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::yield_now;
 use tokio::time::{Instant, timeout_at};
 
-/// Another call needs the thread several times, and may wait so long each time.
+/// Another call needs the thread several times, and may wait so long for each seat each time.
 const LENGTH: Duration = Duration::from_micros(500);
+/// A query is short until its turns have taken so long. That is enough for a page or a count from a full head.
+const SHORT_MAX: Duration = Duration::from_millis(5);
+/// Of each kind, or one for each worker if those are more. Some may be waiting for the disk.
+const SEATS_MIN: usize = 4;
 
 /// Looks at a value between two at the clock, which costs as much as a cheap one. What costs far more counts as so many.
 pub(crate) const LONG_LOOK: usize = 64;
 
+/// Of a node. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Seats {
+    of_short: Arc<Semaphore>,
+    of_long: Arc<Semaphore>,
+}
+
 /// The time for which a query has the thread.
 pub(crate) struct Turn {
+    seats: Seats,
+    seat: Option<OwnedSemaphorePermit>,
     length: Duration,
     begun: Instant,
+    /// By all before this one.
+    used: Duration,
     looks: usize,
 }
 
-impl Turn {
+impl Seats {
     pub(crate) fn new() -> Self {
-        Self { length: LENGTH, begun: Instant::now(), looks: 0 }
+        let count = Handle::try_current().map_or(0, |runtime| runtime.metrics().num_workers()).max(SEATS_MIN);
+        Self { of_short: Arc::new(Semaphore::new(count)), of_long: Arc::new(Semaphore::new(count)) }
+    }
+
+    /// The first of a query.
+    pub(crate) async fn turn(&self) -> Turn {
+        let mut turn = self.turn_without_seat();
+        turn.begin().await;
+        turn
+    }
+
+    fn turn_without_seat(&self) -> Turn {
+        Turn { seats: self.clone(), seat: None, length: LENGTH, begun: Instant::now(), used: Duration::ZERO, looks: 0 }
+    }
+}
+
+impl Turn {
+    /// Of a query that is alone.
+    #[cfg(test)]
+    pub(crate) fn new() -> Self {
+        Seats::new().turn_without_seat()
+    }
+
+    /// Each look at the clock ends it.
+    #[cfg(test)]
+    pub(crate) fn without_length() -> Self {
+        Self { length: Duration::ZERO, ..Self::new() }
     }
 
     /// Counts work that was done. True: it is time to [`pause`](Self::pause).
@@ -36,8 +89,9 @@ impl Turn {
 
     /// Lets others run, and begins the next.
     pub(crate) async fn pause(&mut self) {
-        yield_now().await;
-        self.begun = Instant::now();
+        self.end().await;
+        self.seat = None;
+        self.begin().await;
     }
 
     /// Pauses if it is time, after more than a look.
@@ -45,6 +99,42 @@ impl Turn {
         if self.is_over_after(LONG_LOOK) {
             self.pause().await;
         }
+    }
+
+    /// The same without letting another query have the seat: for one that gathers what a crowd must not all have at once.
+    pub(crate) async fn step_seated(&mut self) {
+        if self.is_over_after(LONG_LOOK) {
+            self.end().await;
+            self.begin().await;
+        }
+    }
+
+    /// For what another query has to do first, and may need the seat for.
+    pub(crate) async fn wait<T>(&mut self, for_other: impl Future<Output = T>) -> T {
+        let mut for_other = pin!(for_other);
+        if let Poll::Ready(given) = poll_fn(|context| Poll::Ready(for_other.as_mut().poll(context))).await {
+            return given;
+        }
+        self.end().await;
+        self.seat = None;
+        let given = for_other.await;
+        self.begin().await;
+        given
+    }
+
+    /// With the seat: were it free now, the next in line would run at once, and so would all of them.
+    async fn end(&mut self) {
+        self.used += self.begun.elapsed();
+        yield_now().await;
+    }
+
+    async fn begin(&mut self) {
+        let seats = if self.used < SHORT_MAX { &self.seats.of_short } else { &self.seats.of_long };
+        self.seat.take_if(|seat| !Arc::ptr_eq(seat.semaphore(), seats));
+        if self.seat.is_none() {
+            self.seat = Some(Arc::clone(seats).acquire_owned().await.expect("nobody closes it"));
+        }
+        self.begun = Instant::now();
     }
 }
 
@@ -56,10 +146,10 @@ pub(crate) async fn until<T>(deadline: Instant, work: impl Future<Output = Resul
 /// What the work gives, and how often it pauses when each look at the clock ends its turn.
 #[cfg(test)]
 pub(crate) fn with_pauses<T>(work: impl AsyncFnOnce(&mut Turn) -> T) -> (T, usize) {
-    use std::task::{Context, Poll, Waker};
+    use std::task::{Context, Waker};
 
-    let mut turn = Turn { length: Duration::ZERO, ..Turn::new() };
-    let (mut work, mut pauses) = (std::pin::pin!(work(&mut turn)), 0);
+    let mut turn = Turn::without_length();
+    let (mut work, mut pauses) = (pin!(work(&mut turn)), 0);
     loop {
         match work.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
             Poll::Ready(given) => return (given, pauses),
@@ -67,3 +157,6 @@ pub(crate) fn with_pauses<T>(work: impl AsyncFnOnce(&mut Turn) -> T) -> (T, usiz
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

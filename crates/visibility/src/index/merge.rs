@@ -71,9 +71,7 @@ impl Index {
             if (0..old.len()).any(|at| (0..segments[at].rows).any(|row| is_wanted(at, row))) {
                 let (merged, origins) = Segment::merged(&segments, is_wanted);
                 let id = self.locked().new_segment_id();
-                let (mut stored, runs) = self.inner.shelf.put(id, namespace_id, &merged)?;
-                stored.set_of_stragglers(is_of_stragglers);
-                new.push((Part::new((stored, runs)), origins));
+                new.push((Part::new(self.inner.shelf.put_as(id, namespace_id, &merged, is_of_stragglers)?), origins));
             }
         }
         Ok(new)

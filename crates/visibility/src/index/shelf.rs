@@ -10,22 +10,24 @@
 //! F2 04 | segment | column | piece   a piece of an IndexColumn, or of the Bloom filter
 //! ```
 
+mod columns;
+
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use api::internal::{IndexChanges, IndexColumn, IndexColumnName, IndexOffsets, IndexRange, IndexSegment};
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
+use cluster::Allowance;
 use prost::Message;
 use storage::{Batch, Kv, KvError, Op, Scan};
 
+pub(super) use self::columns::Held;
 use super::bloom::{Bloom, Key};
 use super::cache::{Cache, Column, Place, cache};
 use super::names::{self, NAMES};
-use super::numbers::Numbers;
 use super::packed::Packed;
 use super::runs::{Minute, RunName, Runs, span_of};
 use super::segment::{Extent, Segment};
-use super::texts::Texts;
 use super::weight;
 use super::zones::{self, Zones};
 use crate::words::UNICODE;
@@ -75,6 +77,8 @@ pub(super) struct Shelf {
     kv: Arc<dyn Kv>,
     sizes: Sizes,
     cache: Cache<Place, Column>,
+    /// For the large columns that queries have.
+    room: Arc<Allowance>,
     /// Those of the last segments. Most have the same, and in a small one they would be most of its memory.
     layouts: Mutex<VecDeque<Layout>>,
 }
@@ -121,11 +125,6 @@ impl Stored {
         self.record.is_of_stragglers
     }
 
-    /// Before it is [placed](Shelf::place).
-    pub(super) fn set_of_stragglers(&mut self, is_so: bool) {
-        self.record.is_of_stragglers = is_so;
-    }
-
     /// None: that column is read whole.
     pub(super) fn offsets(&self, name: &str) -> Option<&IndexOffsets> {
         let is_it = |offsets: &&IndexOffsets| {
@@ -162,7 +161,8 @@ fn number_of(key: &[u8]) -> u64 {
 impl Shelf {
     /// Columns in memory take up to `cache_bytes_max`.
     pub(super) fn new(kv: Arc<dyn Kv>, cache_bytes_max: usize, sizes: Sizes) -> Self {
-        Self { kv, sizes, cache: cache(cache_bytes_max, CACHED_BYTES_USUAL), layouts: Mutex::default() }
+        let (cache, room) = (cache(cache_bytes_max, CACHED_BYTES_USUAL), columns::room(cache_bytes_max, sizes));
+        Self { kv, sizes, cache, room, layouts: Mutex::default() }
     }
 
     fn stored(&self, id: u64, mut record: IndexSegment) -> Stored {
@@ -178,6 +178,17 @@ impl Shelf {
     /// Writes a segment, which is not one of the index before its record is: see
     /// [`Shelf::place`].
     pub(super) fn put(&self, id: u64, namespace_id: &str, segment: &Segment) -> Result<(Stored, Runs), ShelfError> {
+        self.put_as(id, namespace_id, segment, false)
+    }
+
+    /// The same, also for [`stragglers`](super::stragglers).
+    pub(super) fn put_as(
+        &self,
+        id: u64,
+        namespace_id: &str,
+        segment: &Segment,
+        is_of_stragglers: bool,
+    ) -> Result<(Stored, Runs), ShelfError> {
         let names = (0..segment.rows).map(|row| RunName::of(&segment.workflow_id(row), &segment.run_id(row)));
         let names: Vec<RunName> = names.collect();
         let runs = Runs::of(&names);
@@ -185,6 +196,7 @@ impl Shelf {
             namespace_id: namespace_id.to_owned(),
             rows: u32::try_from(segment.rows).expect("the rows of a segment"),
             run_ids: span_of(&names),
+            is_of_stragglers,
             ..IndexSegment::default()
         };
         let numbers = segment.numbers.iter().map(|(name, column)| (name.as_str(), true, column.encode()));
@@ -266,38 +278,6 @@ impl Shelf {
         self.write(batch)
     }
 
-    /// The segment with those of its columns that are wanted, by name and whether it is one of
-    /// numbers.
-    pub(super) fn read(&self, stored: &Stored, is_wanted: impl Fn(&str, bool) -> bool) -> Result<Segment, ShelfError> {
-        let mut segment = Segment { rows: stored.rows(), ..Segment::default() };
-        for (index, name) in stored.columns.iter().enumerate() {
-            if name.name == RUNS || !is_wanted(&name.name, name.numbers) {
-                continue;
-            }
-            match self.column(stored.id, index, name)? {
-                Column::Numbers(numbers) => drop(segment.numbers.insert(name.name.clone(), numbers)),
-                Column::Texts(texts) => drop(segment.texts.insert(name.name.clone(), texts)),
-                Column::Piece(_) => return Err(ShelfError::Damaged("a segment")),
-            }
-        }
-        Ok(segment)
-    }
-
-    fn column(&self, segment: u64, index: usize, name: &IndexColumnName) -> Result<Column, ShelfError> {
-        if let Some(column) = self.cache.get(&(segment, index, None)) {
-            return Ok(column);
-        }
-        let stored = self.stored_column(segment, index, name.pieces)?;
-        let column = if name.numbers {
-            Numbers::decode(stored).map(Column::Numbers)
-        } else {
-            Texts::decode(stored).map(Column::Texts)
-        };
-        let column = column.ok_or(ShelfError::Damaged("a column"))?;
-        self.cache.insert((segment, index, None), column.clone());
-        Ok(column)
-    }
-
     /// False: by its Bloom filter the segment does not have it. If that cannot be read, the column will tell why.
     pub(super) fn may_have(&self, stored: &Stored, key: Key) -> bool {
         let Some(index) = stored.columns.iter().rposition(|column| column.is_bloom && column.pieces > 0) else {
@@ -319,25 +299,11 @@ impl Shelf {
         Ok(piece)
     }
 
-    fn stored_column(&self, segment: u64, index: usize, pieces: u32) -> Result<IndexColumn, ShelfError> {
-        let piece = |piece| self.kv.get(&piece_key(segment, index, piece))?.ok_or(ShelfError::Damaged("a column"));
-        let bytes = if pieces == 1 {
-            piece(0)?
-        } else {
-            let mut bytes = BytesMut::new();
-            for number in 0..pieces {
-                bytes.extend_from_slice(&piece(number)?);
-            }
-            bytes.freeze()
-        };
-        IndexColumn::decode(bytes).map_err(|_| ShelfError::Damaged("a column"))
-    }
-
     /// Not through the cache: who asks keeps them for as long as they are needed.
     pub(super) fn runs(&self, stored: &Stored) -> Result<Runs, ShelfError> {
         let index = stored.columns.iter().position(|column| column.name == RUNS);
         let index = index.ok_or(ShelfError::Damaged("a segment"))?;
-        let places = self.stored_column(stored.id, index, stored.columns[index].pieces)?;
+        let places = self.stored_column(stored, index)?;
         let runs = Packed::decode(places.ends).zip(Packed::decode(places.codes));
         runs.map(|(hashes, rows)| Runs::new(hashes, rows)).ok_or(ShelfError::Damaged("a column"))
     }

@@ -1,6 +1,7 @@
 //! The index against the dumb model: the walk over all rows that answers while there is no
 //! index. Both get the same requests and must give the same bytes.
 
+mod crowds;
 mod heavy;
 mod names;
 mod narrow;

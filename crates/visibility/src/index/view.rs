@@ -11,7 +11,7 @@ use super::part::Part;
 use super::recent::RecentRow;
 use super::segment::{CELL, CLOSE, RUN_ID, START, Segment, Times, WORKFLOW_ID, first_row, is_number, own_of};
 use super::select::first_rows;
-use super::shelf::ShelfError;
+use super::shelf::{Held, ShelfError};
 use super::tally::{Groups, Question};
 use super::texts;
 use super::zones::Zones;
@@ -141,7 +141,8 @@ impl View {
         if !part.may_match(&self.index.shelf, &query.filter, is_wanted, turn).await {
             return Ok(());
         }
-        let (mut segment, matching) = self.matching(part, question, turn).await?;
+        let (mut held, matching) = self.matching(part, question, turn).await?;
+        let segment = &mut held.segment;
         if matching.is_empty() {
             self.index.tallies.put(part, question, Groups::default());
             return Ok(());
@@ -152,10 +153,10 @@ impl View {
         part.stored.extent.get_or_init(|| segment.extent());
         let mut names = Names::new(&self.index.shelf, &part.stored);
         let first = match page.after() {
-            Some(after) => first_behind(&segment, &mut names, after)?,
+            Some(after) => first_behind(segment, &mut names, after)?,
             None => 0,
         };
-        for row in first_rows((&segment, &matching), query, (page.after(), first), page.room(), turn).await {
+        for row in first_rows((segment, &matching), query, (page.after(), first), page.room(), turn).await {
             let keys: Vec<Option<Value>> = query.order_by.iter().map(|(field, _)| segment.value(field, row)).collect();
             let (close, start) = segment.times(row);
             if page.is_full_before(&keys, close, start) {
@@ -186,8 +187,8 @@ impl View {
             Some(groups) => groups,
             None if !part.may_match(&self.index.shelf, &question.query.filter, |_| true, turn).await => return Ok(()),
             None => {
-                let (segment, matching) = self.matching(part, question, turn).await?;
-                let groups = groups_of(&segment, &matching, question.query.group_by.as_ref());
+                let (held, matching) = self.matching(part, question, turn).await?;
+                let groups = groups_of(&held.segment, &matching, question.query.group_by.as_ref());
                 self.index.tallies.put(part, question, Arc::clone(&groups));
                 groups
             }
@@ -202,22 +203,22 @@ impl View {
         part: &Part,
         question: &Question<'_>,
         turn: &mut Turn,
-    ) -> Result<(Segment, Marks), ShelfError> {
-        let (segment, mut rows) = (self.read(part, question)?, part.marks());
-        segment.narrow_to_cells(question.cells, &mut rows);
-        question.query.filter.narrow(&segment, &mut rows, turn).await;
+    ) -> Result<(Held, Marks), ShelfError> {
+        let (held, mut rows) = (self.read(part, question, turn).await?, part.marks());
+        held.segment.narrow_to_cells(question.cells, &mut rows);
+        question.query.filter.narrow(&held.segment, &mut rows, turn).await;
         // Not for the thousands that are passed over: a pause costs more than a look at their zones.
         turn.pause().await;
-        Ok((segment, rows))
+        Ok((held, rows))
     }
 
-    fn read(&self, part: &Part, question: &Question<'_>) -> Result<Segment, ShelfError> {
+    async fn read(&self, part: &Part, question: &Question<'_>, turn: &mut Turn) -> Result<Held, ShelfError> {
         let (Question { query, cells, .. }, mut fields) = (question, Vec::new());
         query.filter.add_fields(&mut fields);
         fields.extend(query.order_by.iter().map(|(field, _)| field));
         fields.extend(&query.group_by);
         let is_all = cells.iter().map(|range| range.end - range.start).sum::<u16>() >= CELLS;
-        self.index.shelf.read(&part.stored, |name, is_of_numbers| {
+        let is_wanted = |name: &str, is_of_numbers| {
             if name == CELL && is_of_numbers {
                 return !is_all;
             }
@@ -225,7 +226,8 @@ impl View {
                 field.name() == name && is_number(field) == is_of_numbers || own_of(field) == Some(name)
             };
             fields.iter().any(is_asked)
-        })
+        };
+        self.index.shelf.hold(&part.stored, is_wanted, turn).await
     }
 
     async fn matching_head(&self, piece: usize, question: &Question<'_>, turn: &mut Turn) -> Vec<&Document> {

@@ -7,7 +7,7 @@ use crate::document::Document;
 use crate::index::names::{NAMES, Names};
 use crate::index::segment::{Segment, WORKFLOW_ID};
 
-fn segment(rows: usize, id_bytes: usize) -> Segment {
+pub(super) fn segment(rows: usize, id_bytes: usize) -> Segment {
     let entropy = SeededEntropy::new(1);
     let documents = (0..rows).map(|row| {
         // Some have none, and some the same.
