@@ -20,6 +20,8 @@ use tokio::time::{Instant, timeout_at};
 
 /// Another call needs the thread several times, and may wait so long for each seat each time.
 const LENGTH: Duration = Duration::from_micros(500);
+/// A turn in which the rows of a page are read is so many times as long: on a busy node each pause costs milliseconds.
+const GATHERING_LENGTHS: u32 = 4;
 /// A query is short until its turns have taken so long. That is enough for a page or a count from a full head.
 const SHORT_MAX: Duration = Duration::from_millis(5);
 /// Of each kind, or one for each worker if those are more. Some may be waiting for the disk.
@@ -103,7 +105,7 @@ impl Turn {
 
     /// The same without letting another query have the seat: for one that gathers what a crowd must not all have at once.
     pub(crate) async fn step_seated(&mut self) {
-        if self.is_over_after(LONG_LOOK) {
+        if self.begun.elapsed() >= self.length * GATHERING_LENGTHS {
             self.end().await;
             self.begin().await;
         }

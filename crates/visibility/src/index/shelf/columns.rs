@@ -29,7 +29,7 @@ pub(in crate::index) struct Held {
     _room: Option<Claim>,
 }
 
-/// Half as much again as the cache has, if none of it is there.
+/// Half of what the cache has. A column counts for each query that has it, in the cache or not.
 pub(super) fn room(cache_bytes_max: usize, sizes: Sizes) -> Arc<Allowance> {
     let (bytes_max, large_bytes_min) = (cache_bytes_max as u64 / 2, (LARGE_PIECES_MIN * sizes.piece_bytes) as u64);
     Allowance::new(Terms { bytes_max, large_bytes_min, lapses_after: LAPSES_AFTER })
