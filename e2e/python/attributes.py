@@ -130,5 +130,6 @@ def main() -> None:
         tell(take_turns(pairs, partial(run, ROWS[row], binary, 1), partial(run, ROWS[row], *other)), row, name)
 
 
-main()
-ending.leave()
+if __name__ == "__main__":
+    main()
+    ending.leave()

@@ -86,6 +86,8 @@ pub(crate) enum Part {
     Chains,
     /// Lists and counts with long or costly queries, beside other calls.
     Searches,
+    /// Hundreds of costly counts at once, and other calls meanwhile.
+    Searchers,
     /// Inputs of a megabyte, as fast as they are taken.
     Payloads,
     /// What large inputs cost merges, a new leader, and calls beside the workers that take them.
@@ -151,6 +153,7 @@ pub(crate) fn bench(parts: &[Part], pairs: u32, binary: Option<PathBuf>) -> Resu
                 | Part::Chains
                 | Part::EveryCall
                 | Part::Lookups
+                | Part::Searchers
                 | Part::Searches
                 | Part::Tenants
                 | Part::Weights
@@ -217,6 +220,7 @@ fn prepare(part: Part) -> Result<(&'static str, Option<OsString>)> {
         Part::Pages => ("pages.py", None),
         Part::Chains => ("chains.py", None),
         Part::Searches => ("searches.py", None),
+        Part::Searchers => ("searchers.py", None),
         Part::Payloads => ("payloads.py", None),
         Part::Neighbours => ("neighbours.py", None),
         Part::Ballast => ("ballast.py", None),
