@@ -70,9 +70,7 @@ impl Weeks {
     }
 
     fn restart(&mut self) {
-        let rows = &self.small.rows;
-        self.small.index = Index::with_heads(Arc::clone(&rows.kv) as _, Arc::clone(rows) as _, HEAD, 1 << 20)
-            .expect("memory gives it");
+        self.small = started(&self.small.rows.kv);
         self.small.catch_up();
     }
 
@@ -84,21 +82,25 @@ impl Weeks {
         };
         100 * rows(|is_resting| !is_resting) / rows(|_| true)
     }
+}
 
-    async fn check_lists(&self) {
-        let Small { rows, index } = &self.small;
-        let unbuilt = Index::new(Arc::clone(&rows.kv) as _, Arc::clone(rows) as _, 0).expect("memory gives it");
-        let [walk, indexed] = [unbuilt, index.clone()].map(|index| Service::new(Arc::clone(rows) as _, index, None));
-        let list = |page_size| Ask::List(ListExecutions { page_size, ..Default::default() });
-        for (query, ask) in [
-            ("ExecutionStatus = 'Running' ORDER BY StartTime", list(20)),
-            ("", list(500)),
-            ("GROUP BY ExecutionStatus", Ask::Count(CountExecutions {})),
-        ] {
-            let (namespace_id, query) = ("one".to_owned(), query.to_owned());
-            compare(VisibilityRequest { namespace_id, query, ask: Some(ask), ..Default::default() }, &walk, &indexed)
-                .await;
-        }
+fn started(kv: &Arc<MemoryKv>) -> Small {
+    let rows = Stored::in_store(kv);
+    let index = Index::with_heads(Arc::clone(kv) as _, Arc::clone(&rows) as _, HEAD, 1 << 20);
+    Small { rows, index: index.expect("memory gives it") }
+}
+
+async fn check_lists(Small { rows, index }: &Small) {
+    let unbuilt = Index::new(Arc::new(MemoryKv::new()), Arc::clone(rows) as _, 0).expect("memory gives it");
+    let [walk, indexed] = [unbuilt, index.clone()].map(|index| Service::new(Arc::clone(rows) as _, index, None));
+    let list = |page_size| Ask::List(ListExecutions { page_size, ..Default::default() });
+    for (query, ask) in [
+        ("ExecutionStatus = 'Running' ORDER BY StartTime", list(20)),
+        ("", list(500)),
+        ("GROUP BY ExecutionStatus", Ask::Count(CountExecutions {})),
+    ] {
+        let (namespace_id, query) = ("one".to_owned(), query.to_owned());
+        compare(VisibilityRequest { namespace_id, query, ask: Some(ask), ..Default::default() }, &walk, &indexed).await;
     }
 }
 
@@ -113,7 +115,7 @@ async fn awake_at_most(run: impl Fn(&Dice) -> (&'static str, u64) + Copy) -> usi
         weeks.percent_awake()
     });
     let most = hours.max().expect("a day has hours");
-    weeks.check_lists().await;
+    check_lists(&weeks.small).await;
     most
 }
 
@@ -131,4 +133,41 @@ async fn runs_that_live_for_days_keep_only_their_own_segments_awake() {
 #[tokio::test]
 async fn ids_that_are_of_no_time_keep_only_their_own_segments_awake() {
     assert_eq!(awake_at_most(|dice| (if dice.below(100) == 0 { "batch:" } else { "" }, 1)).await, 4);
+}
+
+#[tokio::test]
+async fn a_crash_after_any_write_of_a_merge_into_two_loses_no_run_and_doubles_none() {
+    let mut weeks = Weeks::new();
+    let kv = Arc::clone(&weeks.small.rows.kv);
+    let kinds = |small: &Small| -> Vec<bool> {
+        small.index.locked().spaces.parts().map(|part| part.stored.is_of_stragglers()).collect()
+    };
+    let has_merged = (0..DAY / MINUTE).any(|_| {
+        kv.checkpoint().expect("memory takes it");
+        weeks.pass(MINUTE, |dice| ("", if dice.below(4) == 0 { DAY } else { 1 }));
+        kinds(&weeks.small).contains(&true)
+    });
+    assert!(has_merged && kinds(&weeks.small).contains(&false));
+    let stored = |kv: &MemoryKv, prefix: &[u8]| kv.scan(&Scan::prefix(prefix.to_vec(), usize::MAX)).expect("it gives");
+    let mut were_merged = Vec::new();
+    for writes in 0.. {
+        let left = Arc::new(kv.copy());
+        left.power_cut(writes);
+        let is_last = stored(&left, &[0xF2]) == stored(&kv, &[0xF2]);
+        let small = started(&left);
+        // The first step reads what is stored.
+        small.index.step(&mut Vec::new()).expect("memory gives it");
+        assert_eq!(small.index.progress(), None, "it is not made anew after {writes} writes");
+        were_merged.push(kinds(&small).contains(&true));
+        check_lists(&small).await;
+        small.catch_up();
+        check_lists(&small).await;
+        let kept: usize = stored(&left, &[0xF2, 4]).iter().map(|(_, piece)| piece.len()).sum();
+        assert_eq!(small.index.size_bytes(), kept as u64, "no other columns are kept after {writes} writes");
+        if is_last {
+            break;
+        }
+    }
+    were_merged.dedup();
+    assert_eq!(were_merged, [false, true]);
 }
