@@ -53,7 +53,7 @@ class Row(NamedTuple):
 SHORT, LONG = (attributes.Row(140_000, partial(attributes.notes, 1, length)) for length in (60, 2000))
 ROWS = {
     "500 count among short texts": Row(SHORT, 500),
-    "20 count beside 400 in flight": Row(SHORT, 20, in_flight=400),
+    "200 count beside 400 in flight": Row(SHORT, 200, in_flight=400),
     "200 list pages of 20": Row(SHORT, 200, pages=(30, 20)),
     "200 list pages of 1,000": Row(SHORT, 200, pages=(3, 1000)),
     "one lists pages of 1,000 beside 400 in flight": Row(SHORT, 1, pages=(30, 1000), in_flight=400),
