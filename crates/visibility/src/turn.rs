@@ -4,7 +4,9 @@
 //! waits in line ─▶ has a seat: one turn ─▶ the runtime looks at its sockets ─▶ gives up the seat ─┐
 //!       ▲────────────────────────────────────────────────────────────────────────────────────────┘
 //! ```
-//! Those that have had little time so far have seats of their own. See `docs/rfd/0062-seats.md`.
+//! Those that have had little time so far have seats of their own, and the less, the sooner. See `docs/rfd/0062-seats.md`.
+
+mod line;
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -14,9 +16,10 @@ use std::time::Duration;
 
 use api::Error;
 use tokio::runtime::Handle;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::yield_now;
 use tokio::time::{Instant, timeout_at};
+
+use self::line::{Line, Seat};
 
 /// Another call needs the thread several times, and may wait so long for each seat each time.
 const LENGTH: Duration = Duration::from_micros(500);
@@ -24,6 +27,8 @@ const LENGTH: Duration = Duration::from_micros(500);
 const GATHERING_LENGTHS: u32 = 4;
 /// A query is short until its turns have taken so long. That is enough for a page or a count from a full head.
 const SHORT_MAX: Duration = Duration::from_millis(5);
+/// A short query stands in line as if it came later, by so many times what it has had: it lets newer ones pass, but not for ever.
+const HANDICAP: u32 = 100;
 /// Of each kind, or one for each worker if those are more. Some may be waiting for the disk.
 const SEATS_MIN: usize = 4;
 
@@ -33,14 +38,14 @@ pub(crate) const LONG_LOOK: usize = 64;
 /// Of a node. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Seats {
-    of_short: Arc<Semaphore>,
-    of_long: Arc<Semaphore>,
+    of_short: Arc<Line>,
+    of_long: Arc<Line>,
 }
 
 /// The time for which a query has the thread.
 pub(crate) struct Turn {
     seats: Seats,
-    seat: Option<OwnedSemaphorePermit>,
+    seat: Option<Seat>,
     length: Duration,
     begun: Instant,
     /// By all before this one.
@@ -51,7 +56,7 @@ pub(crate) struct Turn {
 impl Seats {
     pub(crate) fn new() -> Self {
         let count = Handle::try_current().map_or(0, |runtime| runtime.metrics().num_workers()).max(SEATS_MIN);
-        Self { of_short: Arc::new(Semaphore::new(count)), of_long: Arc::new(Semaphore::new(count)) }
+        Self { of_short: Line::new(count), of_long: Line::new(count) }
     }
 
     /// The first of a query.
@@ -91,7 +96,7 @@ impl Turn {
 
     /// Lets others run, and begins the next.
     pub(crate) async fn pause(&mut self) {
-        self.end().await;
+        self.end(LENGTH).await;
         self.seat = None;
         self.begin().await;
     }
@@ -106,7 +111,7 @@ impl Turn {
     /// The same without letting another query have the seat: for one that gathers what a crowd must not all have at once.
     pub(crate) async fn step_seated(&mut self) {
         if self.begun.elapsed() >= self.length * GATHERING_LENGTHS {
-            self.end().await;
+            self.end(LENGTH * GATHERING_LENGTHS).await;
             self.begin().await;
         }
     }
@@ -117,24 +122,32 @@ impl Turn {
         if let Poll::Ready(given) = poll_fn(|context| Poll::Ready(for_other.as_mut().poll(context))).await {
             return given;
         }
-        self.end().await;
+        self.end(LENGTH).await;
         self.seat = None;
         let given = for_other.await;
         self.begin().await;
         given
     }
 
+    /// Ends the last like any other, if somebody waits for the seat: a crowd that began together ends together.
+    pub(crate) async fn finish(mut self) {
+        if self.seat.as_ref().is_some_and(Seat::is_waited_for) {
+            self.end(LENGTH).await;
+        }
+    }
+
     /// With the seat: were it free now, the next in line would run at once, and so would all of them.
-    async fn end(&mut self) {
-        self.used += self.begun.elapsed();
+    async fn end(&mut self, length: Duration) {
+        // More than that says little of the query: its thread has waited for a core or a lock, or it did what all need.
+        self.used += self.begun.elapsed().min(length);
         yield_now().await;
     }
 
     async fn begin(&mut self) {
-        let seats = if self.used < SHORT_MAX { &self.seats.of_short } else { &self.seats.of_long };
-        self.seat.take_if(|seat| !Arc::ptr_eq(seat.semaphore(), seats));
+        let line = if self.used < SHORT_MAX { &self.seats.of_short } else { &self.seats.of_long };
+        self.seat.take_if(|seat| !seat.is_of(line));
         if self.seat.is_none() {
-            self.seat = Some(Arc::clone(seats).acquire_owned().await.expect("nobody closes it"));
+            self.seat = Some(line.seat(Instant::now() + self.used.min(SHORT_MAX) * HANDICAP).await);
         }
         self.begun = Instant::now();
     }

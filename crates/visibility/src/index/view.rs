@@ -207,8 +207,7 @@ impl View {
         let (held, mut rows) = (self.read(part, question, turn).await?, part.marks());
         held.segment.narrow_to_cells(question.cells, &mut rows);
         question.query.filter.narrow(&held.segment, &mut rows, turn).await;
-        // Not for the thousands that are passed over: a pause costs more than a look at their zones.
-        turn.pause().await;
+        turn.step().await;
         Ok((held, rows))
     }
 
@@ -235,7 +234,7 @@ impl View {
         let asked = rows.filter(|(cell, _)| question.cells.iter().any(|range| range.contains(*cell)));
         let documents: Vec<&Document> = asked.filter_map(|(_, row)| row.document(&*self.index.rows)).collect();
         let matching = question.query.filter.matching(&documents, turn).await;
-        turn.pause().await;
+        turn.step().await;
         matching.from(0).map(|row| documents[row]).collect()
     }
 }

@@ -2,8 +2,10 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use futures_util::FutureExt as _;
 use tokio::sync::Barrier;
 use tokio::task::JoinSet;
+use tokio::time::advance;
 
 use super::*;
 
@@ -50,7 +52,12 @@ async fn a_query_passes_long_ones_until_it_is_one_of_them() {
     let (_queries, turns) = crowd(&seats, SHORT_MAX).await;
     let mut turn = seats.turn().await;
     assert_eq!(turns_during(&turns, turn.pause()).await, SEATS_MIN);
-    turn.begun -= SHORT_MAX;
+    for _ in 1..SHORT_MAX.as_micros() / LENGTH.as_micros() {
+        // However long it took, it was one turn.
+        turn.begun -= SHORT_MAX;
+        assert_eq!(turns_during(&turns, turn.pause()).await, SEATS_MIN);
+    }
+    turn.begun -= LENGTH;
     let waited = turns_during(&turns, turn.pause()).await;
     assert!((CROWD - SEATS_MIN..2 * CROWD).contains(&waited), "{waited}");
 }
@@ -61,9 +68,9 @@ async fn one_that_gathers_keeps_its_seat_but_not_that_of_a_short_one() {
     let mut turn = Turn { length: Duration::ZERO, ..seats.turn().await };
     let (_queries, turns) = crowd(&seats, Duration::ZERO).await;
     assert_eq!(turns_during(&turns, turn.step_seated()).await, SEATS_MIN - 1);
-    turn.begun -= SHORT_MAX;
+    (turn.used, turn.begun) = (SHORT_MAX - LENGTH * GATHERING_LENGTHS, turn.begun - SHORT_MAX);
     turn.step_seated().await;
-    assert_eq!(seats.of_long.available_permits(), SEATS_MIN - 1);
+    assert_eq!(seats.of_long.free(), SEATS_MIN - 1);
     assert_eq!(turns_during(&turns, yield_now()).await, SEATS_MIN);
 }
 
@@ -86,5 +93,68 @@ async fn who_waits_for_another_has_no_seat_meanwhile() {
 async fn those_who_give_up_leave_their_seats() {
     let seats = Seats::new();
     crowd(&seats, SHORT_MAX).await.0.shutdown().await;
-    assert_eq!(seats.of_long.available_permits(), SEATS_MIN);
+    assert_eq!(seats.of_long.free(), SEATS_MIN);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_short_query_passes_those_that_have_had_more() {
+    let seats = Seats::new();
+    let (_queries, turns) = crowd(&seats, 2 * LENGTH).await;
+    let mut turn = Turn { used: LENGTH, ..seats.turn().await };
+    for _ in 0..CROWD {
+        assert!(turns_during(&turns, turn.pause()).await <= 2 * SEATS_MIN);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn newer_ones_do_not_pass_it_for_ever() {
+    let seats = Seats::new();
+    let (_queries, turns) = crowd(&seats, Duration::ZERO).await;
+    let mut turn = Turn { used: LENGTH, ..seats.turn_without_seat() };
+    let mut waits = pin!(turn.begin());
+    let mut is_seated_soon = async || {
+        let until = turns.load(Ordering::Relaxed) + 3 * CROWD;
+        while turns.load(Ordering::Relaxed) < until {
+            if waits.as_mut().now_or_never().is_some() {
+                return true;
+            }
+            yield_now().await;
+        }
+        false
+    };
+    assert!(!is_seated_soon().await);
+    advance(LENGTH * HANDICAP).await;
+    assert!(is_seated_soon().await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_crowd_does_not_have_all_its_last_turns_at_once() {
+    let (seats, last_turns, mut queries) = (Seats::new(), Arc::new(AtomicUsize::new(0)), JoinSet::new());
+    assert!(seats.turn().await.finish().now_or_never().is_some(), "one that is alone does not wait");
+    for _ in 0..CROWD {
+        let (seats, last_turns) = (seats.clone(), Arc::clone(&last_turns));
+        queries.spawn(async move {
+            let mut turn = seats.turn().await;
+            turn.pause().await;
+            last_turns.fetch_add(1, Ordering::Relaxed);
+            turn.finish().await;
+        });
+    }
+    while last_turns.load(Ordering::Relaxed) < CROWD {
+        assert!(turns_during(&last_turns, yield_now()).await <= SEATS_MIN);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_seat_passes_all_who_have_given_up_and_one_who_does_so_too_late() {
+    let (line, now) = (Line::new(1), Instant::now());
+    let seat = line.seat(now).await;
+    (0..100_000).for_each(|_| assert!(line.seat(now).now_or_never().is_none()));
+    let [mut late, mut last] = [(); 2].map(|()| Box::pin(line.seat(now)));
+    assert!(late.as_mut().now_or_never().is_none() && last.as_mut().now_or_never().is_none());
+    drop(seat);
+    assert!(last.as_mut().now_or_never().is_none());
+    drop(late);
+    assert!(last.now_or_never().is_some());
+    assert_eq!(line.free(), 1);
 }

@@ -64,7 +64,7 @@ impl Shelf {
         turn: &mut Turn,
     ) -> Result<Held, ShelfError> {
         let columns: Vec<_> = wanted(stored, &is_wanted).collect();
-        let bytes = columns.iter().map(|(index, _)| self.bytes_at_most(stored, *index)).sum::<usize>();
+        let bytes = columns.iter().map(|(index, _)| self.bytes_to_hold(stored, *index)).sum::<usize>();
         let room = self.room.claim(bytes.min(usize::try_from(stored.size_bytes()).unwrap_or(usize::MAX)), || 1);
         if let Some(room) = room.as_ref().filter(|room| !room.is_granted()) {
             turn.wait(room.decided()).await;
@@ -89,7 +89,7 @@ impl Shelf {
         Ok(Held { segment, _room: room })
     }
 
-    fn bytes_at_most(&self, stored: &Stored, index: usize) -> usize {
+    fn bytes_to_hold(&self, stored: &Stored, index: usize) -> usize {
         self.cache.peek(&(stored.id, index, None)).map_or_else(|| bytes_at_most(stored, index), |it| it.size_bytes())
     }
 

@@ -82,7 +82,28 @@ async fn a_crowd_is_served_four_at_a_time() {
             (VisibilityRequest { namespace_id, query, ask, ..Default::default() }, service.clone());
         crowd.spawn(async move { service.call(request, Instant::now() + Duration::from_secs(600)).await.is_ok() });
     }
-    yield_now().await;
-    assert_eq!(small.decoded(), 4);
+    let mut most = 0;
+    for _ in 0..20 {
+        let before = small.decoded();
+        yield_now().await;
+        most = most.max(small.decoded() - before);
+    }
+    assert_eq!(most, 4);
     assert_eq!((crowd.join_all().await, small.decoded()), (vec![true; 20], 20));
+}
+
+/// On a busy node each pause takes milliseconds.
+#[tokio::test(start_paused = true)]
+async fn a_query_that_takes_no_time_pauses_once_however_many_pieces_it_reads() {
+    let aged = Aged::new();
+    assert!(view(&aged.index).await.pieces() > 2);
+    let service = Service::new(Arc::clone(&aged.rows) as _, aged.index.clone(), None);
+    let list = ListExecutions { page_size: 100, ..Default::default() };
+    for ask in [Ask::Count(CountExecutions {}), Ask::List(list)] {
+        let (namespace_id, query) = ("one".to_owned(), "RunId != 'x'".to_owned());
+        let request = VisibilityRequest { namespace_id, query, ask: Some(ask), ..Default::default() };
+        let mut answer = service.call(request, Instant::now() + Duration::from_secs(1));
+        assert!(answer.as_mut().now_or_never().is_none());
+        assert!(answer.now_or_never().is_some_and(|answer| answer.is_ok()));
+    }
 }
