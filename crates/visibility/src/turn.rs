@@ -27,7 +27,9 @@ const LENGTH: Duration = Duration::from_micros(500);
 const GATHERING_LENGTHS: u32 = 4;
 /// A query is short until its turns have taken so long. That is enough for a page or a count from a full head.
 const SHORT_MAX: Duration = Duration::from_millis(5);
-/// A short query stands in line as if it came later, by so many times what it has had: it lets newer ones pass, but not for ever.
+/// Enough for a plain list. Among a crowd of those, one that took a little longer is not to let all others pass.
+const GRACE: Duration = Duration::from_millis(1);
+/// A short query stands in line as if it came later, by so many times what it has had beyond that: it lets newer ones pass, but not for ever.
 const HANDICAP: u32 = 100;
 /// Of each kind, or one for each worker if those are more. Some may be waiting for the disk.
 const SEATS_MIN: usize = 4;
@@ -147,7 +149,8 @@ impl Turn {
         let line = if self.used < SHORT_MAX { &self.seats.of_short } else { &self.seats.of_long };
         self.seat.take_if(|seat| !seat.is_of(line));
         if self.seat.is_none() {
-            self.seat = Some(line.seat(Instant::now() + self.used.min(SHORT_MAX) * HANDICAP).await);
+            let handicap = self.used.min(SHORT_MAX).saturating_sub(GRACE) * HANDICAP;
+            self.seat = Some(line.seat(Instant::now() + handicap).await);
         }
         self.begun = Instant::now();
     }

@@ -1,5 +1,6 @@
 //! The clock stands still, so that a query is as long as the test says.
 
+use std::pin::Pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures_util::FutureExt as _;
@@ -99,32 +100,37 @@ async fn those_who_give_up_leave_their_seats() {
 #[tokio::test(start_paused = true)]
 async fn a_short_query_passes_those_that_have_had_more() {
     let seats = Seats::new();
-    let (_queries, turns) = crowd(&seats, 2 * LENGTH).await;
-    let mut turn = Turn { used: LENGTH, ..seats.turn().await };
+    let (_queries, turns) = crowd(&seats, GRACE + 2 * LENGTH).await;
+    let mut turn = Turn { used: GRACE + LENGTH, ..seats.turn().await };
     for _ in 0..CROWD {
         assert!(turns_during(&turns, turn.pause()).await <= 2 * SEATS_MIN);
     }
 }
 
+/// Before each of the crowd has had three more turns.
+async fn is_seated_soon(turns: &AtomicUsize, mut begin: Pin<&mut impl Future>) -> bool {
+    let until = turns.load(Ordering::Relaxed) + 3 * CROWD;
+    while turns.load(Ordering::Relaxed) < until {
+        if begin.as_mut().now_or_never().is_some() {
+            return true;
+        }
+        yield_now().await;
+    }
+    false
+}
+
 #[tokio::test(start_paused = true)]
-async fn newer_ones_do_not_pass_it_for_ever() {
+async fn newer_ones_pass_neither_a_plain_list_nor_any_other_for_ever() {
     let seats = Seats::new();
     let (_queries, turns) = crowd(&seats, Duration::ZERO).await;
-    let mut turn = Turn { used: LENGTH, ..seats.turn_without_seat() };
+    let mut plain = Turn { used: GRACE, ..seats.turn_without_seat() };
+    assert!(is_seated_soon(&turns, pin!(plain.begin())).await);
+    drop(plain);
+    let mut turn = Turn { used: GRACE + LENGTH, ..seats.turn_without_seat() };
     let mut waits = pin!(turn.begin());
-    let mut is_seated_soon = async || {
-        let until = turns.load(Ordering::Relaxed) + 3 * CROWD;
-        while turns.load(Ordering::Relaxed) < until {
-            if waits.as_mut().now_or_never().is_some() {
-                return true;
-            }
-            yield_now().await;
-        }
-        false
-    };
-    assert!(!is_seated_soon().await);
+    assert!(!is_seated_soon(&turns, waits.as_mut()).await);
     advance(LENGTH * HANDICAP).await;
-    assert!(is_seated_soon().await);
+    assert!(is_seated_soon(&turns, waits).await);
 }
 
 #[tokio::test(start_paused = true)]
