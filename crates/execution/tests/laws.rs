@@ -251,7 +251,10 @@ impl Life {
             self.signals += 1;
         }
         match command {
-            Command::CompleteWorkflowTask(command) => self.as_shown(&command.token),
+            Command::CompleteWorkflowTask(command) => {
+                self.as_shown(&command.token);
+                self.written_or_taken_back(&command.token, &decision.reply);
+            }
             Command::FailWorkflowTask(command) => self.as_shown(&command.token),
             Command::CompleteActivity(command) => self.had_it(&command.target),
             Command::FailActivity(command) => self.had_it(&command.target),
@@ -326,6 +329,13 @@ impl Life {
         assert_eq!(ids, expected, "what is shown joins what is written");
         assert!(started.history_first_event_id <= started.history_next_event_id);
         self.shown.push(started.clone());
+    }
+
+    /// A worker that is not told to forget a task would skip the events that get its ids.
+    fn written_or_taken_back(&self, token: &WorkflowTaskToken, reply: &Reply) {
+        let Reply::WorkflowTaskCompleted { reset_history_event_id, .. } = reply else { return };
+        let is_written = ends_with_this_task(&self.runner.world.history, token);
+        assert_eq!(is_written, *reset_history_event_id == 0, "a completed task is either written or taken back");
     }
 
     /// What a worker was shown is what was written when its task ended. (A transient task

@@ -255,7 +255,9 @@ pub fn document() -> String {
          Of two calls that are under way at once, a small one may pass a large one. Pages\n\
          end by their bytes, too, and then have fewer entries than were asked for: of histories at 2 MiB, of lists at 8 MiB.\n\n\
          SDKs that are built on sdk-core are not shown speculative and transient workflow tasks when they read a history, and an update\n\
-         that a worker may have overlooked is sent again ([why](rfd/0046-previews.md)).\n\n\
+         that a worker may have overlooked is sent again ([why](rfd/0046-previews.md)). The first workflow task of a run is written even if it\n\
+         only rejects updates, since such a worker cannot be told to forget it. So an update that comes during a start delay or a\n\
+         backoff begins the run also when it is rejected; on the official server only if that task has a command.\n\n\
          These bounds are ours, too ([why](rfd/0037-what-one-request-can-do.md)). Beyond them the answer is `INVALID_ARGUMENT`, but for the last:\n\n\
          | what | at most |\n|---|---|\n\
          | a query for executions, schedules or workers | 200,000 words, values and signs; nested 100 deep |\n\

@@ -120,6 +120,21 @@ async def update_is_rejected_by_its_validator(env: Env) -> None:
 
 
 @scenario
+async def update_after_one_that_was_rejected_before_the_first_task(env: Env) -> None:
+    """No answer can tell a worker to forget the first task of a run, so that one leaves a trace."""
+    async with env.worker([Account]):
+        handle = await env.start(Account.run, start_delay=timedelta(hours=1))
+        try:
+            await handle.execute_update(Account.deposit, -1)
+            raise AssertionError("it was accepted")
+        except WorkflowUpdateFailedError as error:
+            assert isinstance(error.cause, ApplicationError) and error.cause.type == "BadAmount", error.cause
+        assert await handle.execute_update(Account.deposit, 1) == 1
+        await handle.signal(Account.close)
+        assert await handle.result() == 1
+
+
+@scenario
 async def update_fails_after_it_was_accepted(env: Env) -> None:
     async with env.worker([Account]):
         handle = await env.start(Account.run)

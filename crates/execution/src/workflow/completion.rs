@@ -61,9 +61,9 @@ pub(crate) fn complete(step: &mut Step<'_>, before: &State, command: CompleteWor
         return Ok(Reply::Refused(Rejection::NotFound("workflow task heartbeat timeout".into())));
     }
     check_sequence(&request.commands)?;
-    let leaves_no_trace = speculative::leaves_no_trace(&step.state, &request, step.limits.speculative_events_max);
+    let goes_back_to = speculative::goes_back_to(&step.state, &request, step.limits.speculative_events_max);
     let (commands, messages) = (std::mem::take(&mut request.commands), std::mem::take(&mut request.messages));
-    let completed_event_id = if leaves_no_trace {
+    let completed_event_id = if goes_back_to.is_some() {
         step.soft(Soft::SpeculativeDropped);
         0
     } else {
@@ -81,7 +81,7 @@ pub(crate) fn complete(step: &mut Step<'_>, before: &State, command: CompleteWor
     if !request.force_create_new_workflow_task && step.state.is_running() {
         tasks::update::settle_unanswered(step);
     }
-    let reset_history_event_id = if leaves_no_trace { step.state.core.last_completed_task_started_event_id } else { 0 };
+    let reset_history_event_id = goes_back_to.map_or(0, i64::from);
     let activity_tasks = start_eagerly(step, &eager, &request.identity, &fresh);
     if !step.state.is_running() {
         // What nobody will ever see any more.

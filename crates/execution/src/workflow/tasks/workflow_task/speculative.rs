@@ -3,13 +3,14 @@
 //!
 //! ```text
 //!  none ──update──▶ speculative ──start──▶ started ──only rejections──▶ none
-//!                      │  │                  │  └──anything else, fails, times out──▶ written
+//!                      │  │                  │  └──anything else, or the run's first──▶ written
 //!                      │  └──5 s, nobody took it──▶ [Scheduled][TimedOut], a normal task
 //!                      └──something is written──▶ [Scheduled] first: a normal task
 //! ```
 //! All of it is state of the leader only. A leader that is lost takes it along; who waits
 //! for the update asks the next one.
 
+use std::num::NonZeroI64;
 use std::time::Duration;
 
 use prost::Name;
@@ -85,20 +86,24 @@ pub(crate) fn time_out(step: &mut Step<'_>) {
     schedule(step);
 }
 
-/// Whether the completion of the held task leaves no trace: the worker rejected all updates,
-/// and will not mind to be shown the same events again.
-pub(crate) fn leaves_no_trace(state: &State, request: &Request, events_max: i64) -> bool {
+/// The `Started` to which the worker goes back, if the completion of the held task leaves no trace: the worker
+/// rejected all updates, and will not mind to be shown the same events again.
+///
+/// The first task of a run has none before it. The official server drops it all the same and answers 0, which also
+/// stands for "nothing was dropped": a worker on sdk-core then skips the events that get the ids of that task.
+pub(crate) fn goes_back_to(state: &State, request: &Request, events_max: i64) -> Option<NonZeroI64> {
     if state.speculative.is_none() || !request.commands.is_empty() || request.force_create_new_workflow_task {
-        return false;
+        return None;
     }
+    let previous = NonZeroI64::new(state.core.last_completed_task_started_event_id)?;
     let capabilities = request.capabilities.unwrap_or_default();
     let shown_again = if capabilities.discard_speculative_workflow_task_with_events { events_max } else { 0 };
     // `Started` and `Completed` of the last task are known to the worker.
-    let known = state.core.last_completed_task_started_event_id + 2;
+    let known = previous.get() + 2;
     let is_rejection =
         |body: Option<&prost_types::Any>| body.is_some_and(|body| update::type_name(body) == Rejection::full_name());
-    state.core.next_event_id <= known + shown_again
-        && request.messages.iter().all(|message| is_rejection(message.body.as_ref()))
+    let only_rejects = request.messages.iter().all(|message| is_rejection(message.body.as_ref()));
+    (only_rejects && state.core.next_event_id <= known + shown_again).then_some(previous)
 }
 
 fn write_scheduled(step: &mut Step<'_>, task: &stored::WorkflowTask) {
