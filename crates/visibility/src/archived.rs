@@ -57,9 +57,11 @@ pub(crate) async fn list(
             documents.push(Document { info: info.map_err(|error| Error::Internal(error.to_string()))? });
             places.push(closed.place);
         }
-        let mut turn = seats.turn().await;
-        let matching = query.filter.matching(&Vec::from_iter(&documents), &mut turn).await;
-        turn.finish().await;
+        let matching = seats.serve(async |turn| {
+            turn.pause().await;
+            query.filter.matching(&Vec::from_iter(&documents), turn).await
+        });
+        let matching = matching.await;
         for (row, (place, document)) in places.into_iter().zip(documents).enumerate() {
             if earliest.is_some_and(|earliest| document.close_nanos() < Some(earliest)) {
                 return Ok(response(executions, String::new()));

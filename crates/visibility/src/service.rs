@@ -160,21 +160,16 @@ impl Service {
     }
 
     async fn found(&self, asked: &Asked) -> Result<Share, Error> {
-        let share = async {
-            let mut own = self.seats.turn().await;
-            let turn = &mut own;
+        let share = self.seats.serve(async |turn| {
             let named = self.index.view_of_named(&asked.namespace_id, &asked.query.filter, &asked.cells, turn).await?;
             let view = if named.is_some() { named } else { self.index.view(&asked.namespace_id, turn).await? };
-            // The one pause that every query makes. Else a crowd of the shortest would never find the seats taken.
             turn.pause().await;
-            let share = match (&asked.ask, view) {
+            match (&asked.ask, view) {
                 (Ask::List(list), Some(view)) => self.listed(asked, list, view, turn).await,
                 (Ask::List(list), None) => self.listed_slowly(asked, list, turn).await,
                 (_, view) => self.counted(asked, view.as_ref(), turn).await,
-            };
-            own.finish().await;
-            share
-        };
+            }
+        });
         until(asked.deadline, share).await
     }
 

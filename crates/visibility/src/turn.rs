@@ -61,8 +61,17 @@ impl Seats {
         Self { of_short: Line::new(count), of_long: Line::new(count) }
     }
 
+    /// Does the work of a query in turns. It is to [`pause`](Turn::pause) once, however short it is:
+    /// else a crowd of the shortest would never find the seats taken.
+    pub(crate) async fn serve<T>(&self, work: impl AsyncFnOnce(&mut Turn) -> T) -> T {
+        let mut turn = self.turn().await;
+        let given = work(&mut turn).await;
+        turn.finish().await;
+        given
+    }
+
     /// The first of a query.
-    pub(crate) async fn turn(&self) -> Turn {
+    async fn turn(&self) -> Turn {
         let mut turn = self.turn_without_seat();
         turn.begin().await;
         turn
@@ -132,7 +141,7 @@ impl Turn {
     }
 
     /// Ends the last like any other, if somebody waits for the seat: a crowd that began together ends together.
-    pub(crate) async fn finish(mut self) {
+    async fn finish(mut self) {
         if self.seat.as_ref().is_some_and(Seat::is_waited_for) {
             self.end(LENGTH).await;
         }

@@ -88,7 +88,7 @@ enum Task {
         /// Plays only scenarios whose names begin like this, e.g. `start/cron`.
         only: Option<String>,
     },
-    /// Measures what `docs/benchmarks.md` compares. That takes about two hours on two cores, which must be idle.
+    /// Measures what `docs/benchmarks.md` compares. That takes about three hours on two cores, which must be idle.
     Bench {
         /// These instead.
         parts: Vec<bench::Part>,

@@ -136,15 +136,14 @@ async fn newer_ones_pass_neither_a_plain_list_nor_any_other_for_ever() {
 #[tokio::test(start_paused = true)]
 async fn a_crowd_does_not_have_all_its_last_turns_at_once() {
     let (seats, last_turns, mut queries) = (Seats::new(), Arc::new(AtomicUsize::new(0)), JoinSet::new());
-    assert!(seats.turn().await.finish().now_or_never().is_some(), "one that is alone does not wait");
+    assert!(seats.serve(async |_| ()).now_or_never().is_some(), "one that is alone does not wait");
     for _ in 0..CROWD {
         let (seats, last_turns) = (seats.clone(), Arc::clone(&last_turns));
-        queries.spawn(async move {
-            let mut turn = seats.turn().await;
+        let query = async move |turn: &mut Turn| {
             turn.pause().await;
             last_turns.fetch_add(1, Ordering::Relaxed);
-            turn.finish().await;
-        });
+        };
+        queries.spawn(async move { seats.serve(query).await });
     }
     while last_turns.load(Ordering::Relaxed) < CROWD {
         assert!(turns_during(&last_turns, yield_now()).await <= SEATS_MIN);
