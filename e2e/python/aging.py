@@ -12,6 +12,7 @@ How the first two went is drawn to `soak.svg` and `soak64.svg` in the current di
 
 import json
 import os
+import signal
 import subprocess
 import sys
 import tempfile
@@ -84,7 +85,15 @@ class Full(DevServer):
         urllib.request.urlopen(urllib.request.Request(url, wish, {"Content-Type": "application/json"}))
 
     def beside_new(self, title: str, load: list[str], *of_new: list[str]) -> None:
-        compare(self.pairs, title, partial(self.bench, load), "new", partial(on_new_node, self.binary, *(of_new or [load]), options=self.options_of_new))
+        compare(self.pairs, title, partial(self.bench, load), "new", partial(self.stopped_for_new, *(of_new or [load])))
+
+    def stopped_for_new(self, *loads: list[str]) -> dict:
+        """Else it would end its merges meanwhile, which would cost it nothing and slow the other down."""
+        self.process.send_signal(signal.SIGSTOP)
+        try:
+            return on_new_node(self.binary, *loads, options=self.options_of_new)
+        finally:
+            self.process.send_signal(signal.SIGCONT)
 
     def work_beside_new(self, title: str) -> None:
         """Long turns show latencies; only short ones tell a tenth of the CPU from the noise of a shared machine."""
@@ -167,6 +176,7 @@ def closed(chart: str, node: Full, count: int) -> None:
     title = f"{count:,} closed"
     node.fill(title, count, [*exactly(count, "soak"), *NAME, "--server-data", node.data, "--chart", chart])
     node.work_beside_new(title)
+    node.settle(f"{title}, after those")
     node.beside_new(f"{title}, histories", histories(count), [*exactly(FEW // 4, "activities"), *NAME], histories(FEW // 4))
     begun = time.monotonic()
     took = node.restart(*later)

@@ -94,6 +94,8 @@ pub(crate) enum Part {
     Neighbours,
     /// What large workflows that stay cost small ones that come and go.
     Ballast,
+    /// What a large merge of the files of the state costs the load beside it.
+    Merges,
     /// Three nodes whose disks are slow, or of which one hangs.
     Disks,
     /// Three nodes that are far apart, on thin lines, or short of CPU.
@@ -224,6 +226,7 @@ fn prepare(part: Part) -> Result<(&'static str, Option<OsString>)> {
         Part::Payloads => ("payloads.py", None),
         Part::Neighbours => ("neighbours.py", None),
         Part::Ballast => ("ballast.py", None),
+        Part::Merges => ("merges.py", None),
         Part::Disks => {
             shell::need("cc", "--version", &["gcc", "libc6-dev"])?;
             ("disks.py", None)

@@ -27,10 +27,11 @@ mod prefix;
 mod rows;
 mod section;
 mod survey;
+mod throttle;
 
 use std::io;
 use std::ops::Bound;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::sync::{
     Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, TryLockError,
@@ -117,11 +118,15 @@ struct Shared {
     files: Mutex<Files>,
     failure: OnceLock<KvError>,
     is_closing: AtomicBool,
+    /// Of the files of all flushes since the store was opened.
+    flushed_bytes: AtomicU64,
 }
 
 struct State {
     active: Memtable,
     version: Arc<Version>,
+    /// Written since the store was opened.
+    batches: u64,
 }
 
 /// What does not change any more, newest first.
@@ -157,7 +162,7 @@ impl LsmKv {
         match &self.worker {
             // Full means that it is told already.
             Some((worker, _)) => drop(worker.try_send(())),
-            None => self.shared.merge_all(),
+            None => self.shared.merge_all(&mut || {}),
         }
     }
 }
@@ -252,6 +257,7 @@ impl Kv for LsmKv {
         let deleted: Vec<_> = deleted.collect();
         let (sealed_bytes, is_overfull) = {
             let mut state = shared.write();
+            state.batches += 1;
             state.version.prefetch(&deleted);
             let mut deleted = deleted.iter();
             for op in &batch.ops {
@@ -262,7 +268,7 @@ impl Kv for LsmKv {
                     // The range hides them then, and they are dropped with the next flush.
                     state.seal();
                 }
-                let State { active, version } = &mut *state;
+                let State { active, version, .. } = &mut *state;
                 match op {
                     Op::Put { key, value } => active.put(key, value),
                     Op::Delete { key } => {
@@ -494,12 +500,13 @@ impl Shared {
             config,
             caches,
             ahead: ReadAhead::default(),
-            state: RwLock::new(State { active: Memtable::default(), version }),
+            state: RwLock::new(State { active: Memtable::default(), version, batches: 0 }),
             flushing: Mutex::new(()),
             merging: Mutex::new(Merging::new(config.prefixes)),
             files: Mutex::new(Files { manifest, last_number }),
             failure: OnceLock::new(),
             is_closing: AtomicBool::new(false),
+            flushed_bytes: AtomicU64::new(0),
         })
     }
 
@@ -522,14 +529,18 @@ impl Shared {
         let mut free = self.space().free;
         while self.wait_for_work(&flushes, free) {
             free = self.space().free;
-            let unflushed = self.read().version.sealed_bytes();
-            if unflushed >= self.config.memtable_bytes
+            if self.is_flush_due()
                 && let Err(error) = self.flush()
             {
                 self.fail(&error);
             }
-            self.merge_all();
+            self.merge_all(&mut || thread::sleep(throttle::PAUSE));
         }
+    }
+
+    /// Nobody has asked for a checkpoint in time, so that it is for the thread of the engine.
+    fn is_flush_due(&self) -> bool {
+        self.read().version.sealed_bytes() >= self.config.memtable_bytes
     }
 
     /// Until a flush, or until an eighth more or less is free than `was_free`: others take room and give it, too, and a node
@@ -561,18 +572,19 @@ impl Shared {
         }
         let extractor = self.config.prefixes;
         let older = Older { files: &version.files, extractor, may_read: false };
-        let file = self.write_file(Newer::new(&[], extractor), &layers, older, &mut || Ok(()))?;
+        let file = self.write_file(Newer::new(&[], extractor), &layers, older, &mut |_| Ok(()))?;
+        self.flushed_bytes.fetch_add(file.as_ref().map_or(0, |file| file.facts.bytes), Ordering::Relaxed);
         tracing::debug!(written = ?file.as_ref().map(|file| file.facts), "flushed rows of the state");
         self.change_files(layers.len(), |files| drop(files.splice(0..0, file)))
     }
 
-    /// Writes what the layers say, without their [`garbage`]. `look_up` is called now and then, and its error ends the work.
+    /// Writes what the layers say, without their [`garbage`]. `look_up` is told now and then how many bytes are written, and its error ends the work.
     fn write_file(
         &self,
         mut newer: Newer<'_>,
         layers: &[Layer<'_>],
         older: Older<'_>,
-        look_up: &mut dyn FnMut() -> io::Result<()>,
+        look_up: &mut dyn FnMut(u64) -> io::Result<()>,
     ) -> io::Result<Option<Arc<SortedFile>>> {
         let (number, scratch) = (self.next_number(), || self.scratch_file());
         let extractor = self.config.prefixes;
@@ -585,7 +597,7 @@ impl Shared {
                 bytes += key.len() + value.bytes();
                 if bytes >= LOOK_UP_BYTES {
                     bytes = 0;
-                    look_up()?;
+                    look_up(writer.bytes())?;
                 }
                 let digest = extractor.digest(key);
                 if matches!(value, Value::Deleted) && !older.may_hold(digest)? {

@@ -88,6 +88,11 @@ impl Limits {
         Self { written_max: self.written_max.min(written_max), ..self }
     }
 
+    /// Neither is room getting short, nor half of the store garbage.
+    pub(super) fn are_at_ease(self) -> bool {
+        self.share_min >= SHARE_AT_EASE
+    }
+
     pub(super) fn were_there_room(self) -> Self {
         Self { written_max: u64::MAX, ..self }
     }

@@ -1,5 +1,5 @@
 //! Carries out the merges that [`compaction`] chooses. One of a large store takes hours, and may not fit: so it looks up
-//! from its work now and then, for the room that is left and for the files that have come meanwhile.
+//! from its work now and then, for the room that is left, for the files that have come meanwhile, and to [pause](super::throttle).
 
 use std::io;
 use std::ops::Range;
@@ -12,6 +12,7 @@ use super::garbage::{Newer, Older};
 use super::layer::Layer;
 use super::prefix::PrefixExtractor;
 use super::survey::Survey;
+use super::throttle::{Lead, Throttle};
 use super::{Shared, lock};
 use crate::{KvError, Space};
 
@@ -29,7 +30,7 @@ impl Merging {
 
 impl Shared {
     /// Merges files until there is nothing left to merge.
-    pub(super) fn merge_all(&self) {
+    pub(super) fn merge_all(&self, pause: &mut dyn FnMut()) {
         let Merging { survey, setback } = &mut *lock(&self.merging);
         setback.take_if(|setback| setback.is_over(Size::of_all(&survey.sizes(&self.files_now())), self.space().free));
         while self.failure.get().is_none() && !self.is_closing.load(Ordering::Relaxed) {
@@ -46,8 +47,14 @@ impl Shared {
                 }
                 return;
             };
+            let mut throttle = Throttle::new(self, store);
+            let mut give_way = || {
+                if throttle.wants_pause() {
+                    pause();
+                }
+            };
             // After an error the files are as they were.
-            match self.merge(files, chosen.clone(), survey, limits) {
+            match self.merge(files, chosen.clone(), survey, limits, &mut give_way) {
                 Ok(()) => {}
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => return,
                 Err(error) if is_full(&error) => {
@@ -74,7 +81,9 @@ impl Shared {
         chosen: Range<usize>,
         survey: &Survey,
         limits: Limits,
+        give_way: &mut dyn FnMut(),
     ) -> io::Result<()> {
+        let lead = Lead::begin(self);
         let older = files.split_off(chosen.end);
         let merged = files.split_off(chosen.start);
         // The others are let go: they may be merged meanwhile, and a file that is open keeps its room.
@@ -86,18 +95,25 @@ impl Shared {
         }
         let facts: Vec<_> = merged.iter().map(|file| file.facts).collect();
         let mut meanwhile = limits.up_to(facts.iter().map(|facts| facts.bytes).sum::<u64>() / 2);
-        let mut look_up = || {
+        let mut look_up = |written| {
             if self.is_closing.load(Ordering::Relaxed) {
                 return Err(io::ErrorKind::Interrupted.into());
             }
             if self.space().free < limits.free_min {
                 return Err(io::ErrorKind::StorageFull.into());
             }
+            // A merge within this one holds it up, too.
+            let mut give_way = || {
+                if lead.is_kept(written) {
+                    give_way();
+                }
+            };
+            give_way();
             let files = self.files_now();
             let newer = files[..place(&files, hiding.first().unwrap_or(&merged[0]))].iter();
             let newer: Vec<_> = newer.map(|file| Size { bytes: file.facts.bytes, garbage: 0 }).collect();
             let Some(chosen) = compaction::choose_alike(&newer, meanwhile) else { return Ok(()) };
-            match self.merge(files, chosen, survey, meanwhile) {
+            match self.merge(files, chosen, survey, meanwhile, &mut give_way) {
                 // Hours of work are not given up for their sake: they wait.
                 Err(error) if is_full(&error) || is_busy(&error) => {
                     meanwhile = meanwhile.up_to(0);

@@ -100,6 +100,11 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
+    /// Of the blocks that are closed.
+    pub(in crate::kv::lsm) fn bytes(&self) -> u64 {
+        self.out.offset()
+    }
+
     fn begins_block(&self, key: &[u8], is_alone: bool) -> bool {
         let is_apart = |alone: Range<usize>| {
             (self.extractor.prefix_of)(&self.raw[alone]).is_none_or(|prefix| !key.starts_with(prefix))
