@@ -95,10 +95,16 @@ async def start(client: Client, workflow: Any, args: Sequence[Any], options: dic
     except WorkflowAlreadyStartedError as error:
         if not may_be_repeated:
             raise
-        history = await client.get_workflow_handle(options["id"], run_id=error.run_id).fetch_history()
-        first = attributes(history.events[0]).first_execution_run_id
-        assert first != error.run_id, "the run that a start has made does not know it again"
-        return WorkflowHandle(client, options["id"], result_run_id=first, first_execution_run_id=first)
+        handle = await of_chain(client, options["id"], error.run_id)
+        assert handle.first_execution_run_id != error.run_id, "the run that a start has made does not know it again"
+        return handle
+
+
+async def of_chain(client: Client, workflow_id: str, run_id: str | None) -> WorkflowHandle:
+    """The handle that the start of its first run would have given."""
+    history = await client.get_workflow_handle(workflow_id, run_id=run_id).fetch_history()
+    first = attributes(history.events[0]).first_execution_run_id
+    return WorkflowHandle(client, workflow_id, result_run_id=first, first_execution_run_id=first)
 
 
 class Env:

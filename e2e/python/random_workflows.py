@@ -130,7 +130,9 @@ class Life:
                     "bump", args=[0, 0], id="update-0", start_workflow_operation=start
                 )
                 assert await update == 0
-                return await start.workflow_handle()
+                handle = await start.workflow_handle()
+                # A repetition may have found a later run, which the SDK takes for the first.
+                return await harness.of_chain(self.client, self.id, handle.result_run_id) if self.rough else handle
         return await harness.start(self.client, "program", [job], options, may_be_repeated=self.rough)
 
     async def moment(self) -> None:
