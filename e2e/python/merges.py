@@ -2,13 +2,11 @@
 
     python3 e2e/python/merges.py BINARY [PAIRS [BEFORE [ROW]...]]
 
-A node is filled until its second merge of eight is nearly due, with about 1.1 million workflows. Copies of that store then take turns: with
+A node is filled until eight merged files are soon to be merged again, with about 1.1 million workflows. Copies of that store then take turns: with
 the build BEFORE, or else with a new node. A run is long enough for the merge to begin; what is left of it is waited for, and counted.
 """
 
-import contextlib
 import json
-import pathlib
 import re
 import subprocess
 import tempfile
@@ -18,7 +16,7 @@ from statistics import mean
 from aging import exactly
 from copies import copy_of, new_copy
 from loads import bench, bench_command
-from processes import peak_bytes, settle, thread_seconds
+from processes import peak_bytes, settle, state_sizes, thread_seconds
 from servers import DevServer
 from turns import command_line, take_turns, tell
 
@@ -34,37 +32,28 @@ MERGED_BYTES_MIN = 64e6
 SPAN = 5
 
 
-def sizes(data: str) -> list[int]:
-    """Of the sorted files, which come and go meanwhile."""
-    found = []
-    for file in pathlib.Path(data).rglob("*.sst"):
-        with contextlib.suppress(FileNotFoundError):
-            found.append(file.stat().st_size)
-    return found
-
-
 def fill(binary: str, data: str) -> None:
     """Until there are seven merged files, and six of flushes. Its end writes one more."""
     with DevServer(binary, data=data) as node:
         while True:
-            merged = sum(size >= MERGED_BYTES_MIN for size in sizes(data))
-            flushed = sum(size >= FLUSHED_BYTES_MIN for size in sizes(data)) - merged
+            merged = sum(size >= MERGED_BYTES_MIN for size in state_sizes(data))
+            flushed = sum(size >= FLUSHED_BYTES_MIN for size in state_sizes(data)) - merged
             if (merged, flushed) == (7, 6):
                 return
-            assert max(sizes(data), default=0) < 4 * MERGED_BYTES_MIN, "the merge has come too early"
+            assert max(state_sizes(data), default=0) < 4 * MERGED_BYTES_MIN, "the merge has come too early"
             bench(binary, node, [*exactly(STEP, "activities"), *UNCHECKED])
 
 
 def run(binary: str, server: str, store: str, load: list[str]) -> dict:
     with copy_of(store) as data, DevServer(new_copy(server), data=data) as node:
-        largest = max(sizes(data), default=0)
+        largest = max(state_sizes(data), default=0)
         done = subprocess.run(bench_command(binary, node, [*LOAD, *load]), capture_output=True, text=True, check=True)
         report = json.loads(done.stdout)
         seconds = re.findall(r"throughput (\d+) /s  latency p99 ([\d.]+) ms", done.stderr)
         rates, p99s = ([float(figure) for figure in column] for column in zip(*seconds))
         during = thread_seconds(node.pids[0], "state-files")
         settle(node.pids)
-        assert max(sizes(data), default=0) >= 4 * largest, "there was no large merge"
+        assert max(state_sizes(data), default=0) >= 4 * largest, "there was no large merge"
         return {
             "per second": report["per_second"],
             f"slowest {SPAN} s": min(mean(rates[at : at + SPAN]) for at in range(len(rates) - SPAN + 1)),

@@ -54,13 +54,17 @@ def written_bytes(path: str) -> int:
     return int(pathlib.Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat").read_text().split()[6]) * 512
 
 
-def state_bytes(folder: str) -> int:
+def state_sizes(folder: str) -> list[int]:
     """Of the sorted files of all nodes in it. They come and go meanwhile."""
-    total = 0
+    sizes = []
     for file in pathlib.Path(folder).rglob("*.sst"):
         with contextlib.suppress(FileNotFoundError):
-            total += file.stat().st_size
-    return total
+            sizes.append(file.stat().st_size)
+    return sizes
+
+
+def state_bytes(folder: str) -> int:
+    return sum(state_sizes(folder))
 
 
 def settle(pids: list[int]) -> tuple[int, float]:
