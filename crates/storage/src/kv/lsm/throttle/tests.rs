@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::{Size, Throttle};
 use crate::{Batch, DiskReserve, Kv, LsmConfig, LsmKv, MemoryDisk};
 
 /// A merge looks up at each eighth of these.
@@ -109,6 +110,8 @@ fn nor_while_a_flush_waits_for_the_thread() {
     let mut store = Store::new();
     Arc::get_mut(&mut store.kv.shared).unwrap().config.memtable_bytes = 2 * MIB as usize;
     let pauses = store.pauses(|pause| {
+        // Behind the third a write would flush, and wait for this very merge.
+        assert!(pause <= 3);
         store.write(0);
         if pause == 3 {
             // As a write does that finds it full, and leaves the rest to the thread.
@@ -118,4 +121,11 @@ fn nor_while_a_flush_waits_for_the_thread() {
         }
     });
     assert_eq!(pauses, 3);
+}
+
+#[test]
+fn nor_when_half_of_the_store_is_garbage() {
+    let store = Store::new();
+    let wants_pause = |garbage| Throttle::new(&store.kv.shared, Size { bytes: 100, garbage }).wants_pause();
+    assert_eq!([49, 50].map(wants_pause), [true, false]);
 }
