@@ -14,12 +14,22 @@ from loads import WINDOW, bench, in_short_turns, let_leaders_spread, new_nodes, 
 from turns import FIGURES, OF_SHORT_TURNS, chosen, compare, take_turns, tell
 
 MANY = ("--shards", "64")
-# Nodes, and workflows in flight.
-ROWS = {"400 in flight": (1, 400), "50 in flight": (1, 50), "3 nodes, 400 in flight": (3, 400), "3 nodes, 10 in flight": (3, 10)}
+# The number of nodes, and what `bench` is told.
+ROWS = {
+    "400 in flight": (1, ["-c", "400"]),
+    "2,000 in flight": (1, ["-c", "2000"]),
+    "50 in flight": (1, ["-c", "50"]),
+    "3 nodes, 400 in flight": (3, ["-c", "400"]),
+    "3 nodes, 10 in flight": (3, ["-c", "10"]),
+}
 # One cluster gets these one after the other.
 LIGHT = {"3 nodes, 20 a second": ["--rate", "20"], "3 nodes, 100 a second": ["--rate", "100"], "3 nodes, one at a time": ["-c", "1"]}
-# One node is busy with this, and not overloaded.
-MODERATE = "500 a second"
+# Of one node, in long turns. Those with a rate keep it busy, and do not overload it.
+LATENCIES = {
+    "500 a second": ["-c", "400", "--rate", "500"],
+    "2,000 a second, 16 polls": ["-c", "400", "--rate", "2000", "--pollers", "16"],
+    "in long turns, 400 in flight": ["-c", "400"],
+}
 # Each is a read for which the leader of its shard proves that it leads.
 READS = {"3 nodes, histories": 50, "3 nodes, one history at a time": 1}
 STORED = "2000"
@@ -36,9 +46,9 @@ def both_sides(binary: str, before: str | None, nodes: int) -> Iterator[tuple]:
         yield one, other
 
 
-def run(binary: str, before: str | None, nodes: int, in_flight: int) -> tuple[dict, ...]:
+def run(binary: str, before: str | None, nodes: int, load: list[str]) -> tuple[dict, ...]:
     with both_sides(binary, before, nodes) as sides:
-        return in_short_turns(binary, sides, ["-c", str(in_flight), "--verify-max", "100", *WINDOW])
+        return in_short_turns(binary, sides, [*load, "--verify-max", "100", *WINDOW])
 
 
 def run_reads(binary: str, before: str | None, in_flight: int) -> tuple[dict, ...]:
@@ -59,14 +69,14 @@ def main() -> None:
         sys.exit(__doc__)
     binary, pairs, *rest = sys.argv[1:]
     before = rest[0] if rest else None
-    name, wanted = "before" if before else "few shards", chosen([*ROWS, *READS, MODERATE, *LIGHT], rest[1:])
+    name, wanted = "before" if before else "few shards", chosen([*ROWS, *READS, *LATENCIES, *LIGHT], rest[1:])
     for row in (row for row in wanted if row in ROWS):
         tell([run(binary, before, *ROWS[row]) for _ in range(int(pairs))], row, name, TOLD)
     for row in (row for row in wanted if row in READS):
         tell([run_reads(binary, before, READS[row]) for _ in range(int(pairs))], row, name, OF_SHORT_TURNS)
-    if MODERATE in wanted:
-        moderate = partial(on_new_nodes, binary, 1, ["-c", "400", "--rate", "500", "--verify-max", "100", *WINDOW])
-        compare(int(pairs), MODERATE, partial(moderate, binary, MANY), name, partial(moderate, before or binary, MANY if before else ()))
+    for row in (row for row in wanted if row in LATENCIES):
+        turn = partial(on_new_nodes, binary, 1, [*LATENCIES[row], "--verify-max", "100", *WINDOW])
+        compare(int(pairs), row, partial(turn, binary, MANY), name, partial(turn, before or binary, MANY if before else ()))
     if rows := [row for row in wanted if row in LIGHT]:
         light = partial(run_light, binary, rows)
         runs = take_turns(int(pairs), partial(light, binary, MANY), partial(light, before or binary, MANY if before else ()))
