@@ -223,7 +223,8 @@ impl Handle {
             Box::pin(within(deadline, claim.decided())).await?;
         }
         let (reply, answer) = oneshot::channel();
-        let ask = Ask { request, attempt };
+        // A large one would keep its claim meanwhile, and others from theirs.
+        let ask = Ask { request, attempt, may_linger: claim.is_none() };
         match inputs.try_send(Input { ask, reply }) {
             Ok(()) => {}
             Err(TrySendError::Full(_)) => return Err(error::shard_busy()),

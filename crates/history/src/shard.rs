@@ -32,6 +32,7 @@ mod input;
 mod kinds;
 mod leader;
 mod limits;
+mod linger;
 mod news;
 mod pace;
 mod query;

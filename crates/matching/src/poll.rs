@@ -146,7 +146,7 @@ impl Handle {
                     ticket.serving = serving;
                     let (matched, rank) = (self.now(), held.place.rank);
                     let scheduled = held.payload.scheduled();
-                    let answer = ticket.serve(held, namespace, deadline).await;
+                    let answer = ticket.serve(held, namespace, matched, deadline).await;
                     if answer.is_some() {
                         let now = self.inner.clock.now();
                         let since_due = scheduled.map_or(Duration::ZERO, |scheduled| now.since(scheduled));
@@ -244,14 +244,14 @@ impl Ticket<'_> {
         if answer.is_some() {
             self.count_fused(Rank::of_priority(fused.task.priority_key));
         } else {
-            let task = self.handle.lock().adopt(fused);
+            let task = self.handle.lock().adopt(fused, self.handle.now());
             self.handle.step(self.key, task);
         }
         answer
     }
 
     /// Turns a task into the poll's answer; `None` sends the poll back to its queue.
-    async fn serve(&mut self, held: Held, namespace: &str, deadline: Instant) -> Option<Bytes> {
+    async fn serve(&mut self, held: Held, namespace: &str, matched: Duration, deadline: Instant) -> Option<Bytes> {
         // From here on a dropped poll gives the task back.
         let held = self.held.insert(held);
         let started = match &mut held.payload {
@@ -261,7 +261,7 @@ impl Ticket<'_> {
             }
             Work::Start(start) => {
                 start.request_id.get_or_insert_with(|| self.handle.inner.entropy.uuid());
-                let request = start_request(self.ask, start, namespace);
+                let request = start_request(self.ask, start, namespace, matched);
                 judge(self.handle.ask_for_poll(request, deadline).await, &self.handle.inner.config)
             }
         };
@@ -365,7 +365,7 @@ impl Drop for Ticket<'_> {
             unsettled.push(state.step(self.key, Input::Return { task, rest_until: None }, now));
         }
         if let Some(fused) = fused {
-            let task = state.adopt(fused);
+            let task = state.adopt(fused, now);
             unsettled.push(state.step(self.key, task, now));
         }
         drop(state);
@@ -375,18 +375,21 @@ impl Drop for Ticket<'_> {
     }
 }
 
-fn start_request(ask: &Poll, start: &Start, namespace: &str) -> Box<HistoryRequest> {
+fn start_request(ask: &Poll, start: &Start, namespace: &str, matched: Duration) -> Box<HistoryRequest> {
     let (task, request_id) = (Some(start.task.clone()), start.request_id.clone().unwrap_or_default());
+    let lag_millis = u32::try_from(matched.saturating_sub(start.came).as_millis()).unwrap_or(u32::MAX);
     let request = match ask {
         Poll::Workflow(poll) => history_request::Request::StartWorkflowTask(StartWorkflowTask {
             task,
             request_id,
             poll: Some(Box::new((**poll).clone())),
+            lag_millis,
         }),
         Poll::Activity(poll) => history_request::Request::StartActivityTask(StartActivityTask {
             task,
             request_id,
             poll: Some(Box::new((**poll).clone())),
+            lag_millis,
         }),
     };
     to_shard(&start.task.namespace_id, namespace, &start.task.workflow_id, request)

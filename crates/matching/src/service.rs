@@ -177,7 +177,7 @@ impl MatchingService for Handle {
     }
 
     fn take_back(&self, partition: &PartitionKey, task: FusedTask) {
-        let task = self.lock().adopt(task);
+        let task = self.lock().adopt(task, self.now());
         self.step(&Key::from(partition.clone()), task);
     }
 }

@@ -84,10 +84,12 @@ pub(crate) struct Start {
     /// Chosen at the first attempt and kept with the task, so that an attempt whose
     /// outcome was lost is repeated, by whichever poller, and not done twice.
     pub request_id: Option<String>,
+    /// When it came to this partition.
+    pub came: Duration,
 }
 
-pub(crate) fn start_task(place: Place, task: TaskRef, request_id: Option<String>) -> Held {
-    Task { place, key: TaskKey::of(&task), payload: Work::Start(Box::new(Start { task, request_id })) }
+pub(crate) fn start_task(place: Place, task: TaskRef, request_id: Option<String>, came: Duration) -> Held {
+    Task { place, key: TaskKey::of(&task), payload: Work::Start(Box::new(Start { task, request_id, came })) }
 }
 
 pub(crate) type Held = Task<TaskKey, Work>;
@@ -337,9 +339,9 @@ impl State {
 
     /// A task that was started for a poller who left, or whose shard lost its leader meanwhile. It needs no room:
     /// nobody else would offer it again.
-    pub(crate) fn adopt(&mut self, fused: FusedTask) -> Step {
+    pub(crate) fn adopt(&mut self, fused: FusedTask, now: Duration) -> Step {
         let place = Place { rank: Rank::of_priority(fused.task.priority_key), number: self.next_number() };
-        Input::Offer(start_task(place, fused.task, Some(fused.request_id)))
+        Input::Offer(start_task(place, fused.task, Some(fused.request_id), now))
     }
 
     /// The partition, loaded if there is room.

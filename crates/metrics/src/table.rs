@@ -154,6 +154,8 @@ table! {
         RAFT_LOG_LAG_ENTRIES: Histogram = "perpetuo_raft_log_lag_entries" [] COUNTS;
         /// From the loss of a shard's leader to the next one that serves, counted by the new leader.
         SHARD_FAILOVER_SECONDS: Timer = "perpetuo_shard_failover_seconds" [] SECONDS;
+        /// Starts of workflows that have waited for others, up to 64 ms, since commits queued and their workers lagged.
+        SHARD_LINGERED_STARTS: Counter = "perpetuo_shard_lingered_starts" [];
     }
     "Storage" => {
         /// Calls of the store that keeps the state.

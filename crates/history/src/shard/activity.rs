@@ -21,8 +21,9 @@ use crate::run::RunKey;
 
 impl Leader {
     pub(super) fn start_activity_task(&mut self, request: StartActivityTask) -> Result<Answer, Fault> {
-        let StartActivityTask { task, request_id, poll } = request;
+        let StartActivityTask { task, request_id, poll, lag_millis } = request;
         let (task, poll) = (task.unwrap_or_default(), poll.unwrap_or_default());
+        self.note_lag(&task, poll.task_queue.as_ref(), lag_millis);
         let Some(run) = self.started_run(TaskKind::Activity, &task)? else { return Ok(Answer::task_gone()) };
         let command = execution::workflow::StartActivityTask {
             scheduled_event_id: task.scheduled_event_id,

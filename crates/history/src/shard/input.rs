@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use api::Error;
+use api::internal::history_request::Request;
 use api::internal::{HistoryRequest, HistoryResponse, PartitionKey};
 use base::{ShardId, Term};
 use bytes::Bytes;
@@ -16,6 +17,7 @@ use temporalio_protos::temporal::api::workflowservice::v1::{
 use tokio::sync::{oneshot, watch};
 use traces::{Kind, Span};
 
+use super::linger::Queue;
 use crate::run::RunKey;
 
 pub(crate) type ReplyTo = oneshot::Sender<Result<Answer, Error>>;
@@ -29,9 +31,19 @@ pub(crate) struct Input {
 pub(crate) struct Ask {
     pub(crate) request: Box<HistoryRequest>,
     pub(crate) attempt: Attempt,
+    /// If it is a start, and only once.
+    pub(crate) may_linger: bool,
 }
 
 impl Ask {
+    /// That for which it may linger.
+    pub(super) fn queue_of_start(&self) -> Option<Queue> {
+        match &self.request.request {
+            Some(Request::Start(start)) if self.may_linger => Queue::of_start(&self.request.namespace_id, start),
+            _ => None,
+        }
+    }
+
     /// The decision as a step of its trace, if it has one.
     pub(crate) fn trace(&self, shard: ShardId, term: Term) -> Span {
         let mut step = Span::within(&self.request.trace, "decide", Kind::Internal);

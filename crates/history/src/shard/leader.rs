@@ -38,6 +38,7 @@ use super::errands::{Errand, Errands, Origin};
 use super::flood::Flood;
 use super::input::{Answer, Input, ReplyTo};
 use super::kinds::Kept;
+use super::linger::Linger;
 use super::news::{self, News};
 use super::pace::Pace;
 use super::query::BufferedQuery;
@@ -149,6 +150,7 @@ pub(super) struct Leader {
     pace: Pace,
     /// Nothing is evaluated until then, unless a timer is due.
     paused_until: Option<Instant>,
+    pub(super) linger: Linger<Input>,
     /// Nothing is evaluated while it is due.
     pub(super) toll: Toll,
     pub(super) sweep: Sweep,
@@ -172,6 +174,7 @@ impl Leader {
     /// `next_seq` is 1 at the start of the term.
     pub(super) fn new(context: Arc<Context>, term: Term, next_seq: u64) -> Self {
         let config = &context.config;
+        metrics::SHARD_LINGERED_STARTS.add([], 0);
         let mut search = Search::new(context.cells, config.glance_bytes);
         if !Planted::ForgetTasks.is_on() {
             search.want(Aim::Glance, 0);
@@ -202,6 +205,7 @@ impl Leader {
             in_flight: VecDeque::new(),
             pace: Pace::new(Instant::now()),
             paused_until: None,
+            linger: Linger::new(),
             toll: Toll::new(config),
             sweep: Sweep::default(),
             commits: FuturesOrdered::new(),
@@ -435,7 +439,11 @@ impl Leader {
         })?;
         let mut has_more = false;
         let has_room = self.has_room();
+        if has_room && self.linger.until().is_some_and(|until| until <= Instant::now()) {
+            self.end_lingering(pulled);
+        }
         while let Some(input) = pulled.pop_if(|_| has_room && !self.toll.is_due()) {
+            let Some(input) = self.unless_it_lingers(input) else { continue };
             flood.requests += 1;
             self.evaluate(input)?;
             if self.building.bytes >= self.context.config.batch_bytes_max {
@@ -463,6 +471,20 @@ impl Leader {
         self.schedules.evict(self.applied_seq, bytes_max);
         self.batches.evict(self.applied_seq, bytes_max);
         Ok(has_more)
+    }
+
+    fn unless_it_lingers(&mut self, input: Input) -> Option<Input> {
+        let Some(queue) = input.ask.queue_of_start() else { return Some(input) };
+        self.linger.keep(input, queue, self.pace.delay(), Instant::now())
+    }
+
+    /// They came before all that is pulled.
+    fn end_lingering(&mut self, pulled: &mut Vec<Input>) {
+        for mut input in self.linger.take().into_iter().rev() {
+            metrics::SHARD_LINGERED_STARTS.add([], 1);
+            input.ask.may_linger = false;
+            pulled.push(input);
+        }
     }
 
     fn evaluate(&mut self, input: Input) -> Result<(), Stop> {
@@ -563,6 +585,7 @@ impl Leader {
         let proposed = Instant::now();
         let waiting = after.replies.len() + self.in_flight.iter().map(|other| other.after.replies.len()).sum::<usize>();
         self.paused_until = self.pace.pause(waiting, self.now).map(|pause| proposed + pause);
+        self.linger.note_proposal(after.replies.len());
         self.in_flight.push_back(InFlight { seq: self.next_seq, bytes, proposed, after });
         self.next_seq += 1;
     }
@@ -683,11 +706,12 @@ impl Leader {
         };
         let skipped = Some(self.patient_until).filter(|_| self.search.owes_a_pass());
         let retries = [self.dispatch.next_retry(), self.errands.next_retry(), self.archival.next_retry(), skipped];
-        retries.into_iter().flatten().fold(timer, Instant::min)
+        retries.into_iter().chain([self.linger.until()]).flatten().fold(timer, Instant::min)
     }
 
     /// Nothing of this term is worth anything now.
-    fn fail(self, mut inputs: mpsc::Receiver<Input>, pulled: Vec<Input>) {
+    fn fail(mut self, mut inputs: mpsc::Receiver<Input>, mut pulled: Vec<Input>) {
+        self.end_lingering(&mut pulled);
         // What was not proposed, or was surely not appended, did not happen.
         let not_leader = Error::NotLeader { hint: None };
         for pending in self.building.after.replies {

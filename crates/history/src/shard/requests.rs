@@ -63,7 +63,7 @@ pub(crate) fn waits_for_room(request: &Request) -> bool {
 
 impl Leader {
     pub(super) fn answer(&mut self, ask: Ask) -> Result<Answer, Fault> {
-        let Ask { request, attempt } = ask;
+        let Ask { request, attempt, .. } = ask;
         let sight = request.sight();
         let HistoryRequest { namespace_id, namespace, request, can_bind, .. } = *request;
         let caller = Caller { namespace_id, namespace, sight, can_bind };

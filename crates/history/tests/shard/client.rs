@@ -191,7 +191,7 @@ impl Client {
     ) -> Result<Option<wf::PollWorkflowTaskQueueResponse>, Error> {
         let workflow_id = task.workflow_id.clone();
         let poll = Self::workflow_poll(queue, &task.normal_queue);
-        let request = StartWorkflowTask { task: Some(task), request_id, poll: Some(Box::new(poll)) };
+        let request = StartWorkflowTask { task: Some(task), request_id, poll: Some(Box::new(poll)), lag_millis: 0 };
         let response = self.raw(&workflow_id, Request::StartWorkflowTask(request)).await?;
         Ok((!response.task_gone).then(|| wf::PollWorkflowTaskQueueResponse::decode(response.body).unwrap()))
     }
@@ -261,8 +261,12 @@ impl Client {
             let task = self.matching.take(QUEUE, TaskKind::Activity.into()).await;
             let workflow_id = task.workflow_id.clone();
             let poll = Some(Self::activity_poll());
-            let request =
-                StartActivityTask { task: Some(task), request_id: self.entropy.uuid(), poll: poll.map(Box::new) };
+            let request = StartActivityTask {
+                task: Some(task),
+                request_id: self.entropy.uuid(),
+                poll: poll.map(Box::new),
+                lag_millis: 0,
+            };
             let response = self.raw(&workflow_id, Request::StartActivityTask(request)).await.unwrap();
             if !response.task_gone {
                 return wf::PollActivityTaskQueueResponse::decode(response.body).unwrap();

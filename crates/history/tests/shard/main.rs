@@ -25,6 +25,7 @@ mod dispatch;
 mod failover;
 mod floods;
 mod histories;
+mod linger;
 mod long_lived;
 mod pace;
 mod pages;

@@ -50,6 +50,8 @@ struct Shards {
     scripts: Mutex<BTreeMap<String, VecDeque<Script>>>,
     /// Requests in order: `start RUN REQUEST_ID` or `sticky RUN`.
     log: Mutex<Vec<String>>,
+    /// Of each start, in milliseconds.
+    lags: Mutex<Vec<u32>>,
     /// Cell, queue and room of each.
     demands: Mutex<Vec<(u32, String, u32)>>,
     /// Demands fail.
@@ -66,9 +68,13 @@ struct Shards {
 #[async_trait]
 impl Upstream for Shards {
     async fn history(&self, request: Box<HistoryRequest>, _deadline: Instant) -> Result<HistoryResponse, Error> {
-        let (task, line) = match request.request.unwrap() {
-            history_request::Request::StartWorkflowTask(start) => (start.task.unwrap(), start.request_id),
-            history_request::Request::StartActivityTask(start) => (start.task.unwrap(), start.request_id),
+        let (task, line, lag) = match request.request.unwrap() {
+            history_request::Request::StartWorkflowTask(start) => {
+                (start.task.unwrap(), start.request_id, start.lag_millis)
+            }
+            history_request::Request::StartActivityTask(start) => {
+                (start.task.unwrap(), start.request_id, start.lag_millis)
+            }
             history_request::Request::StickyQueueUnavailable(sticky) => {
                 let run = sticky.task.unwrap().run_id;
                 self.log.lock().unwrap().push(format!("sticky {run}"));
@@ -92,6 +98,7 @@ impl Upstream for Shards {
             _ => unreachable!("matching asks for nothing else"),
         };
         self.log.lock().unwrap().push(format!("start {} {line}", task.run_id));
+        self.lags.lock().unwrap().push(lag);
         let script = self.scripts.lock().unwrap().get_mut(&task.run_id).and_then(VecDeque::pop_front);
         match script.unwrap_or(Script::Start) {
             Script::Start => {}
@@ -176,6 +183,7 @@ async fn with_config<F: Future<Output = ()>>(config: Config, test: impl FnOnce(B
     let shards = Arc::new(Shards {
         scripts: Mutex::default(),
         log: Mutex::default(),
+        lags: Mutex::default(),
         demands: Mutex::default(),
         is_away: AtomicBool::new(false),
         release: Notify::new(),

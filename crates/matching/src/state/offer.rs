@@ -168,7 +168,7 @@ impl State {
         let mut accepted = 0;
         while let Some(task) = tasks.next_if(|task| self.takes(key, task, (accepted as usize) < granted, now)) {
             let place = Place { rank: Rank::of_priority(task.priority_key), number: self.next_number() };
-            effects.push(self.step(key, Input::Offer(start_task(place, task, None)), now));
+            effects.push(self.step(key, Input::Offer(start_task(place, task, None, now)), now));
             accepted += 1;
         }
         offer.tasks = tasks.collect();

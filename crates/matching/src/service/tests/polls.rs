@@ -20,6 +20,22 @@ async fn a_parked_poll_gets_the_offered_task_and_a_late_one_the_waiting_task() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_shard_hears_how_long_a_task_has_waited_for_its_poll() {
+    with_service(|bed| async move {
+        for kind in [WF, ACT] {
+            let poll = bed.poll(kind, false, "a").await;
+            pass(1).await;
+            bed.offer(kind, false, &["r1", "r2"]).await;
+            answer(poll).await;
+            pass(2).await;
+            answer(bed.poll(kind, false, "a").await).await;
+        }
+        assert_eq!(*bed.shards.lags.lock().unwrap(), [0, 2000, 0, 2000]);
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_poll_without_a_task_ends_empty_before_its_deadline() {
     with_service(|bed| async move {
         let started = Instant::now();
