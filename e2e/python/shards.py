@@ -24,7 +24,7 @@ ROWS = {
 }
 # One cluster gets these one after the other.
 LIGHT = {"3 nodes, 20 a second": ["--rate", "20"], "3 nodes, 100 a second": ["--rate", "100"], "3 nodes, one at a time": ["-c", "1"]}
-# Of one node, in long turns. Those with a rate keep it busy, and do not overload it.
+# Of one node, in long turns. The rates keep it busy; the higher one overloads a machine that is slower than those of our tables.
 LATENCIES = {
     "500 a second": ["-c", "400", "--rate", "500"],
     "2,000 a second, 16 polls": ["-c", "400", "--rate", "2000", "--pollers", "16"],

@@ -147,7 +147,7 @@ pub(super) struct Leader {
     /// The first proposal that a chore has missed in the store.
     missed_seq: Option<u64>,
     in_flight: VecDeque<InFlight>,
-    pace: Pace,
+    pub(super) pace: Pace,
     /// Nothing is evaluated until then, unless a timer is due.
     paused_until: Option<Instant>,
     pub(super) linger: Linger<Input>,
@@ -471,20 +471,6 @@ impl Leader {
         self.schedules.evict(self.applied_seq, bytes_max);
         self.batches.evict(self.applied_seq, bytes_max);
         Ok(has_more)
-    }
-
-    fn unless_it_lingers(&mut self, input: Input) -> Option<Input> {
-        let Some(queue) = input.ask.queue_of_start() else { return Some(input) };
-        self.linger.keep(input, queue, self.pace.delay(), Instant::now())
-    }
-
-    /// They came before all that is pulled.
-    fn end_lingering(&mut self, pulled: &mut Vec<Input>) {
-        for mut input in self.linger.take().into_iter().rev() {
-            metrics::SHARD_LINGERED_STARTS.add([], 1);
-            input.ask.may_linger = false;
-            pulled.push(input);
-        }
     }
 
     fn evaluate(&mut self, input: Input) -> Result<(), Stop> {

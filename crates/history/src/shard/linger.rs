@@ -12,6 +12,9 @@ use temporalio_protos::temporal::api::taskqueue::v1::TaskQueue;
 use temporalio_protos::temporal::api::workflowservice::v1::StartWorkflowExecutionRequest;
 use tokio::time::Instant;
 
+use super::input::Input;
+use super::leader::Leader;
+
 /// Starts linger for at most so many times the lag. More than once, since the lag shrinks by what they linger.
 const LAGS: u32 = 4;
 /// And the delay of commits: so they leave the node no time to be idle.
@@ -25,7 +28,7 @@ const REQUESTS_ENOUGH: usize = 6;
 const PROPOSALS: usize = 16;
 /// So many that linger make a proposal large enough.
 const STARTS_ENOUGH: usize = 64;
-/// A lag counts for so long.
+/// A lag is over when no task has had one for so long.
 const MEMORY: Duration = Duration::from_millis(500);
 /// It has to have lasted for so long. After a mere stall the workers catch up, and lingering would prolong its effect.
 const STANDING: Duration = Duration::from_secs(1);
@@ -42,7 +45,7 @@ impl Queue {
     }
 
     /// A sticky one counts as its normal one.
-    pub(super) fn of_task(task: &TaskRef, polled: Option<&TaskQueue>) -> Self {
+    fn of_task(task: &TaskRef, polled: Option<&TaskQueue>) -> Self {
         let name = polled.filter(|_| task.normal_queue.is_empty()).map_or(&task.normal_queue, |queue| &queue.name);
         Self::new(&task.namespace_id, name, task.priority_key)
     }
@@ -58,6 +61,7 @@ struct Lag {
     queue: Queue,
     /// The longest of late: those of workflow tasks and of activities come mixed.
     time: Duration,
+    /// When the first and the last task that lagged were started.
     since: Instant,
     seen: Instant,
     last_start: Option<Instant>,
@@ -65,8 +69,16 @@ struct Lag {
 
 impl Lag {
     fn counts(&self, now: Instant) -> bool {
-        self.time * LAGS >= TIME_MIN && now < self.seen + MEMORY
+        is_lag(self.time) && now < self.seen + MEMORY
     }
+
+    fn stands(&self, now: Instant) -> bool {
+        self.counts(now) && self.seen >= self.since + STANDING
+    }
+}
+
+fn is_lag(time: Duration) -> bool {
+    time * LAGS >= TIME_MIN
 }
 
 pub(super) struct Linger<T> {
@@ -84,17 +96,21 @@ impl<T> Linger<T> {
     }
 
     /// A task of the queue has waited for so long for its poller.
-    pub(super) fn note_lag(&mut self, queue: Queue, time: Duration, now: Instant) {
-        match self.lags.iter_mut().find(|lag| lag.queue == queue && lag.counts(now)) {
-            Some(lag) => (lag.time, lag.seen) = (time.max(lag.time * 7 / 8), now),
-            None => {
-                self.lags.retain(|lag| lag.counts(now));
-                let lag = Lag { queue, time, since: now, seen: now, last_start: None };
-                if lag.counts(now) && self.lags.len() < QUEUES_MAX {
-                    self.lags.push(lag);
-                }
+    fn note_lag(&mut self, queue: Queue, time: Duration, now: Instant) {
+        self.lags.retain(|lag| lag.counts(now));
+        if let Some(lag) = self.lags.iter_mut().find(|lag| lag.queue == queue) {
+            lag.time = time.max(lag.time * 7 / 8);
+            if is_lag(time) {
+                lag.seen = now;
             }
+        } else if is_lag(time) && self.lags.len() < QUEUES_MAX {
+            self.lags.push(Lag { queue, time, since: now, seen: now, last_start: None });
         }
+    }
+
+    /// As mostly. Then nobody needs to hash a queue or to read the clock.
+    const fn knows_no_lag(&self) -> bool {
+        self.lags.is_empty()
     }
 
     pub(super) const fn note_proposal(&mut self, requests: usize) {
@@ -102,9 +118,8 @@ impl<T> Linger<T> {
     }
 
     /// Gives the start back unless it lingers. Commits queue for `delay`.
-    pub(super) fn keep(&mut self, start: T, queue: Queue, delay: Duration, now: Instant) -> Option<T> {
-        let is_standing = |lag: &Lag| lag.counts(now) && now >= lag.since + STANDING;
-        let Some(lag) = self.lags.iter_mut().find(|lag| lag.queue == queue && is_standing(lag)) else {
+    fn keep(&mut self, start: T, queue: Queue, delay: Duration, now: Instant) -> Option<T> {
+        let Some(lag) = self.lags.iter_mut().find(|lag| lag.queue == queue && lag.stands(now)) else {
             return Some(start);
         };
         let time = (lag.time * LAGS).min(delay * DELAYS).min(TIME_MAX);
@@ -126,9 +141,36 @@ impl<T> Linger<T> {
     }
 
     /// All that linger, the oldest first.
-    pub(super) fn take(&mut self) -> Vec<T> {
+    fn take(&mut self) -> Vec<T> {
         self.until = None;
         std::mem::take(&mut self.starts)
+    }
+}
+
+impl Leader {
+    /// Of a task that a poll of this queue takes.
+    pub(super) fn note_lag(&mut self, task: &TaskRef, polled: Option<&TaskQueue>, millis: u32) {
+        let time = Duration::from_millis(millis.into());
+        if is_lag(time) || !self.linger.knows_no_lag() {
+            self.linger.note_lag(Queue::of_task(task, polled), time, Instant::now());
+        }
+    }
+
+    pub(super) fn unless_it_lingers(&mut self, input: Input) -> Option<Input> {
+        if self.linger.knows_no_lag() {
+            return Some(input);
+        }
+        let Some(queue) = input.ask.queue_of_start() else { return Some(input) };
+        self.linger.keep(input, queue, self.pace.delay(), Instant::now())
+    }
+
+    /// They came before all that is pulled.
+    pub(super) fn end_lingering(&mut self, pulled: &mut Vec<Input>) {
+        for mut input in self.linger.take().into_iter().rev() {
+            metrics::SHARD_LINGERED_STARTS.add([], 1);
+            input.ask.may_linger = false;
+            pulled.push(input);
+        }
     }
 }
 

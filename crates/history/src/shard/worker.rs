@@ -1,7 +1,5 @@
 //! Workflow tasks: handed out, completed, failed.
 
-use std::time::Duration;
-
 use api::internal::{
     DemandTasks, HistoryPageToken, RespondWorkflowTaskCompleted, RespondWorkflowTaskFailed, StartWorkflowTask,
     StickyQueueUnavailable, TaskKind, TaskRef, WorkflowTaskToken,
@@ -14,18 +12,15 @@ use execution::workflow::{
 };
 use prost::Message;
 use temporalio_protos::temporal::api::common::v1::WorkerVersionStamp;
-use temporalio_protos::temporal::api::taskqueue::v1::TaskQueue;
 use temporalio_protos::temporal::api::workflowservice::v1::{
     RespondWorkflowTaskCompletedResponse, RespondWorkflowTaskFailedResponse,
 };
-use tokio::time::Instant;
 
 use super::draft::Draft;
 use super::events::Begin;
 use super::history::PageToken as _;
 use super::input::Answer;
 use super::leader::{Fault, Leader};
-use super::linger::Queue;
 use crate::error;
 use crate::run::{RunKey, WorkflowKey};
 use crate::wire;
@@ -51,11 +46,6 @@ impl Leader {
             Reply::Refused(rejection) => Err(error::rejected(rejection).into()),
             _ => Ok(Answer::task_gone()),
         }
-    }
-
-    /// Of a task that a poll of this queue takes.
-    pub(super) fn note_lag(&mut self, task: &TaskRef, polled: Option<&TaskQueue>, millis: u32) {
-        self.linger.note_lag(Queue::of_task(task, polled), Duration::from_millis(millis.into()), Instant::now());
     }
 
     /// The run of a task that matching has no more, if there is one. It is loaded.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use api::Error;
 use api::internal::history_request::Request;
-use api::internal::{StartActivityTask, TaskRef};
+use api::internal::{StartActivityTask, StartWorkflowTask, TaskKind, TaskRef};
 use base::{CellRange, cell_of};
 use futures_util::future::{join, join_all};
 use temporalio_protos::temporal::api::workflowservice::v1::{
@@ -12,7 +12,7 @@ use temporalio_protos::temporal::api::workflowservice::v1::{
 };
 use tokio::time::{Instant, sleep};
 
-use crate::client::{Client, execution};
+use crate::client::{Client, QUEUE, execution};
 use crate::world::{Life, World};
 
 const MILLI: Duration = Duration::from_millis(1);
@@ -28,7 +28,7 @@ fn names(life: &Life) -> impl Iterator<Item = String> {
 }
 
 /// The script begins when the disk has been slower than it was, and tasks have lagged by so much, for some seconds.
-fn beside_workers<T>(lag_millis: u32, script: impl AsyncFnOnce(&Life) -> T) -> T {
+fn beside_workers<T>(kind: TaskKind, lag_millis: u32, script: impl AsyncFnOnce(&Life) -> T) -> T {
     let world = World::new();
     world.live(async |life| {
         let name = names(life).next().unwrap();
@@ -36,14 +36,20 @@ fn beside_workers<T>(lag_millis: u32, script: impl AsyncFnOnce(&Life) -> T) -> T
         world.disk.set_sync_latency(SLOW);
         let namespace_id = life.client.namespace_id.clone();
         let task = Some(TaskRef { namespace_id, workflow_id: name.clone(), run_id, ..Default::default() });
-        let start =
-            StartActivityTask { task, lag_millis, poll: Some(Box::new(Client::activity_poll())), ..Default::default() };
+        let start = if kind == TaskKind::Workflow {
+            let poll = Some(Box::new(Client::workflow_poll(QUEUE, "")));
+            Request::StartWorkflowTask(StartWorkflowTask { task, lag_millis, poll, ..Default::default() })
+        } else {
+            let poll = Some(Box::new(Client::activity_poll()));
+            Request::StartActivityTask(StartActivityTask { task, lag_millis, poll, ..Default::default() })
+        };
         let work = async {
             loop {
                 let sent = Instant::now();
                 let signalled = life.ask(&name, signal(&name)).await;
-                assert!(signalled.is_err() || sent.elapsed() <= 5 * SLOW, "a signal took {:?}", sent.elapsed());
-                let _ = life.ask(&name, Request::StartActivityTask(start.clone())).await;
+                assert!(signalled.is_ok() || life.shutdown.is_cancelled(), "{signalled:?}");
+                assert!(sent.elapsed() <= 5 * SLOW, "a signal took {:?}", sent.elapsed());
+                let _ = life.ask(&name, start.clone()).await;
                 sleep(MILLI * 100).await;
             }
         };
@@ -87,26 +93,48 @@ async fn start_steadily(life: &Life, bytes: usize) -> (u64, Duration) {
 
 #[test]
 fn starts_share_their_commits_only_while_workers_lag() {
-    let (alone, slowest) = beside_workers(0, async |life| start_steadily(life, 1).await);
+    let (alone, slowest) = beside_workers(TaskKind::Activity, 0, async |life| start_steadily(life, 1).await);
     assert!(slowest <= 5 * SLOW, "{slowest:?} without a lag");
-    let (together, slowest) = beside_workers(1000, async |life| start_steadily(life, 1).await);
-    assert!(together * 5 < alone * 2, "{together} syncs, and {alone} without a lag");
-    assert!(slowest <= MILLI * 64 + 5 * SLOW, "{slowest:?}");
+    for kind in [TaskKind::Workflow, TaskKind::Activity] {
+        let (together, slowest) = beside_workers(kind, 1000, async |life| start_steadily(life, 1).await);
+        assert!(together * 5 < alone * 2, "{kind:?}: {together} syncs, and {alone} without a lag");
+        assert!(slowest <= MILLI * 64 + 5 * SLOW, "{kind:?}: {slowest:?}");
+    }
     // Other tests of this process count, too.
     let page = metrics::render_those(|name| name == "perpetuo_shard_lingered_starts");
     let counted = page.lines().last().and_then(|line| line.rsplit(' ').next()?.parse::<u32>().ok());
-    assert!(counted >= Some(STARTS - 1), "{page}");
+    assert!(counted >= Some(2 * (STARTS - 1)), "{page}");
 }
 
 #[test]
 fn large_ones_do_not_linger() {
-    let (_, slowest) = beside_workers(1000, async |life| start_steadily(life, 64 << 10).await);
+    let (_, slowest) = beside_workers(TaskKind::Activity, 1000, async |life| start_steadily(life, 64 << 10).await);
+    assert!(slowest <= 5 * SLOW, "{slowest:?}");
+}
+
+#[test]
+fn none_lingers_while_others_fill_the_proposals() {
+    let (_, slowest) = beside_workers(TaskKind::Activity, 1000, async |life| {
+        let name = names(life).next().unwrap();
+        let crowd = async {
+            loop {
+                let signalled = join_all((0..30).map(|_| life.ask(&name, signal(&name)))).await;
+                assert!(signalled.iter().all(Result::is_ok));
+                sleep(GAP).await;
+            }
+        };
+        let later = async {
+            sleep(20 * GAP).await;
+            start_steadily(life, 1).await
+        };
+        tokio::select! { result = later => result, () = crowd => unreachable!() }
+    });
     assert!(slowest <= 5 * SLOW, "{slowest:?}");
 }
 
 #[test]
 fn a_start_that_lingers_when_its_term_ends_is_told_that_it_did_not_happen() {
-    beside_workers(1000, async |life| {
+    beside_workers(TaskKind::Activity, 1000, async |life| {
         let names: Vec<_> = names(life).skip(1).take(2).collect();
         start(life, &names[0], 1).await.unwrap();
         let end = async {

@@ -182,7 +182,7 @@ hash that the client was shown; please report it.",
         lasts: "10m",
         query: "histogram_quantile(0.99, sum by (le, job) (rate(service_latency_bucket{operation=\"StartWorkflowExecution\"}[5m]))) > 1",
         summary: "clients wait {{ $value | humanizeDuration }} for the start of a workflow",
-        runbook: "A start is one commit. If `PerpetuoCommitsSlow` is quiet, the nodes are too busy to get to it.",
+        runbook: "A start is one commit. If `PerpetuoCommitsSlow` is quiet, the nodes are too busy to get to it. Those that `perpetuo_shard_lingered_starts` counts are held for 64 ms at most, which does not explain a second.",
     },
     Alert {
         name: "PerpetuoCallsRefused",

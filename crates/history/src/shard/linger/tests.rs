@@ -76,6 +76,15 @@ fn a_few_tasks_without_a_lag_do_not_end_it_and_many_do() {
 }
 
 #[test]
+fn one_long_wait_is_no_standing_lag() {
+    let mut shard = Shard { linger: Linger::new(), now: Instant::now() };
+    shard.lag(QUEUE, 60_000, Duration::ZERO);
+    shard.lag(QUEUE, 0, STANDING);
+    assert_eq!(shard.time(QUEUE, MILLI), 0);
+    assert!(shard.linger.knows_no_lag());
+}
+
+#[test]
 fn none_lingers_while_proposals_are_large() {
     let mut shard = Shard::lagging(99);
     for (requests, expected) in [(5, 32), (7, 0), (5, 32)] {
