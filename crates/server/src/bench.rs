@@ -255,7 +255,7 @@ impl Args {
 /// What the processes had used when the window began and ended. Marks the window.
 async fn watch(pids: &[u32], meter: &Meter, over: &CancellationToken) -> anyhow::Result<(Usage, Usage)> {
     tokio::select! {
-        () = meter.warm() => {}
+        () = meter.until_warm() => {}
         () = over.cancelled() => {}
     }
     let before = Usage::of(pids)?;

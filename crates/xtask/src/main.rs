@@ -5,6 +5,7 @@
 
 mod background;
 mod bench;
+mod bolt;
 mod chaos;
 mod differential;
 mod dist;
@@ -121,6 +122,9 @@ enum Task {
         /// Compiles the server for what it does under load: it needs a sixth less CPU, and is compiled twice.
         #[arg(long, conflicts_with = "binary")]
         pgo: bool,
+        /// Then orders its code by a second profile, with LLVM's BOLT, for some per cent more. Tried on x86-64 only.
+        #[arg(long, requires = "pgo")]
+        bolt: bool,
     },
     /// Starts three nodes on this machine: `perpetuo cluster dev --nodes 3`.
     Dev,
@@ -139,8 +143,8 @@ fn main() -> anyhow::Result<()> {
         Task::Bench { parts, all, pairs, binary } => bench::bench(bench::chosen(&parts, all), pairs, binary),
         Task::Formats => formats::record(),
         Task::Mixed { debug } => mixed::mixed(debug),
-        Task::Dist { image, binary, pgo } => {
-            let binary = if pgo { Some(pgo::server()?) } else { binary };
+        Task::Dist { image, binary, pgo, bolt } => {
+            let binary = if pgo { Some(pgo::server(bolt)?) } else { binary };
             dist::dist(image, binary).map(drop)
         }
         Task::Dev => shell::cargo(&["run", "--release", "--", "cluster", "dev", "--nodes", "3"]),

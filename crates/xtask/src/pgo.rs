@@ -12,10 +12,16 @@ use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context, Result, bail, ensure};
 
+use crate::bolt::{self, Bolt};
 use crate::shell;
 
-/// Clusters of so many nodes, and what each is asked for.
-const NODES: [&str; 2] = ["1", "3"];
+/// Clusters of so many nodes and shards, and what each is asked for. Only with many shards do some rest while others work.
+const CLUSTERS: [[&str; 2]; 3] = [["1", "8"], ["3", "8"], ["3", "64"]];
+/// First, of a single node: what no load of the profile has done counts as rare and is compiled to be small. Such would be merges and reads from files.
+const AGING: [&[&str]; 2] = [
+    &["--scenario", "activities", "--concurrency", "400", "--name", "old", "--count", "200000"],
+    &["--scenario", "histories", "--name", "old", "--workflows", "200000", "--duration", "5s"],
+];
 const LOADS: [&[&str]; 6] = [
     &["--scenario", "activities", "--concurrency", "400", "--duration", "15s"],
     &["--scenario", "activities", "--concurrency", "20", "--activities", "5", "--duration", "10s", "--gzip"],
@@ -48,16 +54,22 @@ enum Program {
     Simulator,
 }
 
-pub(crate) fn server() -> Result<PathBuf> {
-    Program::Server.build()
+pub(crate) fn server(with_bolt: bool) -> Result<PathBuf> {
+    if !with_bolt {
+        return Program::Server.build(&[]);
+    }
+    // First, so that nobody compiles for long only to learn that it is missing.
+    let bolt = Bolt::find(&llvm_major()?)?;
+    let binary = Program::Server.build(&[bolt::KEEP_RELOCATIONS])?;
+    bolt.order(&binary, |counting, counts| Program::Server.train(counting, counts))
 }
 
 pub(crate) fn simulator() -> Result<PathBuf> {
-    Program::Simulator.build()
+    Program::Simulator.build(&[])
 }
 
 impl Program {
-    fn build(self) -> Result<PathBuf> {
+    fn build(self, last_flags: &[&str]) -> Result<PathBuf> {
         let target = about_compiler("host")?;
         let tool = tool(&target)?;
         let counting = self.compile(&target, &COUNTING)?;
@@ -72,7 +84,7 @@ impl Program {
             self.train(&counting, &counts.join("%m.profraw"))?;
             shell::run(Command::new(tool).args(["merge", "--output"]).arg(&profile).arg(&counts))?;
         }
-        self.compile(&target, &[&format!("-Cprofile-use={}", profile.display())])
+        self.compile(&target, &[&[format!("-Cprofile-use={}", profile.display()).as_str()], last_flags].concat())
     }
 
     /// With the target named, build scripts and macros do without the flags, and are compiled once for both builds.
@@ -95,25 +107,28 @@ impl Program {
 
     fn train(self, binary: &Path, counts: &Path) -> Result<()> {
         match self {
-            Self::Server => NODES.into_iter().try_for_each(|nodes| {
-                load(binary, counts, nodes).with_context(|| format!("a cluster of {nodes} under load"))
+            Self::Server => CLUSTERS.into_iter().try_for_each(|[nodes, shards]| {
+                load(binary, counts, nodes, shards).with_context(|| format!("a cluster of {nodes} under load"))
             }),
             Self::Simulator => shell::run(Command::new(binary).args(["--seeds", SEEDS]).env(COUNTS, counts)),
         }
     }
 }
 
-fn load(binary: &Path, counts: &Path, nodes: &str) -> Result<()> {
+fn load(binary: &Path, counts: &Path, nodes: &str, shards: &str) -> Result<()> {
     let data = &binary.with_extension("data");
     if data.exists() {
         fs::remove_dir_all(data)?;
     }
-    shell::say(&format!("\n-- {nodes} under load"));
+    shell::say(&format!("\n-- {nodes} with {shards} shards under load"));
     let mut cluster = Command::new(binary);
-    cluster.args(["cluster", "dev", "--port", "0", "--nodes", nodes, "--dir"]).arg(data).env(COUNTS, counts);
+    cluster
+        .args(["cluster", "dev", "--port", "0", "--nodes", nodes, "--shards", shards, "--dir"])
+        .arg(data)
+        .env(COUNTS, counts);
     let mut cluster = cluster.stdin(Stdio::null()).stdout(Stdio::null()).spawn()?;
     let loaded = addresses(&mut cluster, &data.join("cluster.json")).and_then(|addresses| {
-        LOADS.iter().try_for_each(|load| {
+        AGING.iter().filter(|_| nodes == "1").chain(&LOADS).try_for_each(|load| {
             shell::run(
                 Command::new(binary).arg("bench").args(*load).args(["--address", &addresses]).env(COUNTS, counts),
             )
@@ -149,12 +164,15 @@ fn about_compiler(what: &str) -> Result<String> {
     Ok(value.with_context(|| format!("rustc does not say its {what}"))?.to_owned())
 }
 
+fn llvm_major() -> Result<String> {
+    Ok(about_compiler("LLVM version")?.split('.').next().unwrap_or_default().to_owned())
+}
+
 /// `llvm-profdata` of this compiler's LLVM, from rustup or from Debian: another one's may not read what it writes.
 fn tool(target: &str) -> Result<PathBuf> {
     let own =
         Path::new(rustc(&["--print", "sysroot"])?.trim()).join("lib/rustlib").join(target).join("bin/llvm-profdata");
-    let version = about_compiler("LLVM version")?;
-    let major = version.split('.').next().unwrap_or_default();
+    let major = llvm_major()?;
     let packaged = format!("llvm-profdata-{major}");
     let add = || shell::run(Command::new("rustup").args(["component", "add", "llvm-tools"]).current_dir(shell::root()));
     if own.exists() || !shell::has(&packaged, "--version") && add().is_ok() {

@@ -163,7 +163,7 @@ impl Meter {
         self.issued.load(Ordering::Relaxed)
     }
 
-    pub(super) async fn warm(&self) {
+    pub(super) async fn until_warm(&self) {
         tokio::time::sleep_until(self.warm_until).await;
     }
 

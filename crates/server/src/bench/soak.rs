@@ -73,7 +73,7 @@ pub(super) async fn watch(args: &Args, meter: &Meter, over: &CancellationToken) 
     if args.scenario != Scenario::Soak {
         return Ok(());
     }
-    meter.warm().await;
+    meter.until_warm().await;
     let interval = (args.duration / INTERVALS).max(INTERVAL_MIN);
     let mut samples = Vec::new();
     let mut before = Total::now(args, meter)?;
