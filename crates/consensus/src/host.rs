@@ -13,7 +13,7 @@ use openraft::SnapshotPolicy;
 use openraft::metrics::RaftMetrics;
 use openraft::rt::WatchReceiver;
 use openraft::type_config::alias::WatchReceiverOf;
-use storage::{Batch, GroupId, Kv, SpaceLevel, Wal, blocking, checkpoint_pair};
+use storage::{Batch, GroupId, Kv, KvError, SpaceLevel, Wal, blocking, checkpoint_pair, checkpoint_pair_at_leisure};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
@@ -269,7 +269,7 @@ impl Host {
     /// Makes everything applied so far durable in the KV, and purges the logs of what no follower lacks of it.
     /// Also done whenever the log has grown by [`Config::checkpoint_log_bytes`], now and then, and by [`Host::shutdown`].
     pub async fn checkpoint(&self) {
-        self.inner.checkpoint().await;
+        self.inner.checkpoint(checkpoint_pair).await;
         self.inner.purge().await;
     }
 
@@ -529,7 +529,7 @@ impl Inner {
         last.is_none_or(|(at, bytes)| at.elapsed() >= age_max || self.wal.stats().unpacked_bytes - bytes >= limit)
     }
 
-    async fn checkpoint(&self) {
+    async fn checkpoint(&self, make_durable: fn(&Wal, &dyn Kv) -> Result<(), KvError>) {
         let mut moved: Vec<(Replica, SnapshotMeta)> = Vec::new();
         for replica in self.all_replicas() {
             replica.receiver.forget_stale();
@@ -546,7 +546,7 @@ impl Inner {
         *self.checkpointed.lock().expect("no panic while held") =
             Some((Instant::now(), self.wal.stats().unpacked_bytes));
         let is_skipped = Planted::PurgeEarly.is_on();
-        if !is_skipped && let Err(error) = blocking(|| checkpoint_pair(&self.wal, &*self.kv)) {
+        if !is_skipped && let Err(error) = blocking(|| make_durable(&self.wal, &*self.kv)) {
             // What a failed sync lost cannot be known: go on would be to guess.
             tracing::error!(%error, "the key-value store cannot be checkpointed, stopping all groups");
             self.fail(&format!("the key-value store cannot be checkpointed: {error}"));
@@ -632,7 +632,8 @@ async fn checkpoint_periodically(host: Weak<Inner>) {
             replica.group.shared.store.copies.forget_stale();
         }
         if host.is_checkpoint_due() {
-            host.checkpoint().await;
+            let is_room_low = host.is_room_low.load(Ordering::Relaxed);
+            host.checkpoint(if is_room_low { checkpoint_pair } else { checkpoint_pair_at_leisure }).await;
         }
         host.purge().await;
     }

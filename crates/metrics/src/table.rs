@@ -166,7 +166,7 @@ table! {
         PERSISTENCE_LATENCY: Timer = "persistence_latency" [operation] FINE;
         /// Answers to lists and counts of workflows.
         VISIBILITY_PERSISTENCE_LATENCY: Timer = "visibility_persistence_latency" [operation] SECONDS;
-        /// One write with its sync: `log` with each commit, `state` with each checkpoint.
+        /// One write with its sync: `log` with each commit, `state` with each checkpoint, including its pauses.
         STORE_FSYNC_SECONDS: Timer = "perpetuo_store_fsync_seconds" [kind] FINE;
         /// Reads that were not in the page cache, so that a shard or a list had to wait for the device.
         STORE_COLD_READ_SECONDS: Timer = "perpetuo_store_cold_read_seconds" [] FINE;

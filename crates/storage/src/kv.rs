@@ -254,6 +254,10 @@ pub trait Kv: Send + Sync + 'static {
     fn snapshot(&self) -> Result<Arc<dyn KvSnapshot>, KvError>;
     /// Blocks until everything written before the call survives a power cut.
     fn checkpoint(&self) -> Result<(), KvError>;
+    /// The same when nobody waits for it: it may take longer, to leave the cores to others.
+    fn checkpoint_at_leisure(&self) -> Result<(), KvError> {
+        self.checkpoint()
+    }
     /// Fails when writes would, because something failed in the background. Costs little.
     fn check(&self) -> Result<(), KvError> {
         Ok(())

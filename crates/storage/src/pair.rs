@@ -102,10 +102,18 @@ pub fn open_pair(disk: Arc<dyn Disk>, config: WalConfig, kv: &dyn Kv, mint: Stor
 
 /// Makes the state durable, with a mark of how far the log is.
 pub fn checkpoint_pair(wal: &Wal, kv: &dyn Kv) -> Result<(), KvError> {
-    if wal.store_id() != StoreId::NONE {
-        write_mark(wal, kv)?;
-    }
+    renew_mark(wal, kv)?;
     kv.checkpoint()
+}
+
+/// The same with [`Kv::checkpoint_at_leisure`].
+pub fn checkpoint_pair_at_leisure(wal: &Wal, kv: &dyn Kv) -> Result<(), KvError> {
+    renew_mark(wal, kv)?;
+    kv.checkpoint_at_leisure()
+}
+
+fn renew_mark(wal: &Wal, kv: &dyn Kv) -> Result<(), KvError> {
+    if wal.store_id() == StoreId::NONE { Ok(()) } else { write_mark(wal, kv) }
 }
 
 fn write_mark(wal: &Wal, kv: &dyn Kv) -> Result<(), KvError> {

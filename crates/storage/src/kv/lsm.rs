@@ -15,6 +15,7 @@ mod compaction;
 mod fences;
 mod file;
 mod filter;
+mod flush;
 mod garbage;
 mod key;
 mod layer;
@@ -31,7 +32,7 @@ mod throttle;
 
 use std::io;
 use std::ops::Bound;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::sync::{
     Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, TryLockError,
@@ -114,6 +115,8 @@ struct Shared {
     ahead: ReadAhead,
     state: RwLock<State>,
     flushing: Mutex<()>,
+    /// So many wait for that lock.
+    flushes_waiting: AtomicUsize,
     merging: Mutex<Merging>,
     files: Mutex<Files>,
     failure: OnceLock<KvError>,
@@ -240,7 +243,7 @@ impl Kv for LsmKv {
         };
         // The engine's thread is merging, or a flush has just ended.
         if !has_room() {
-            blocking(|| shared.flush_with(alone)).map_err(|error| shared.fail(&error))?;
+            blocking(|| shared.flush_with(alone, &mut || {})).map_err(|error| shared.fail(&error))?;
             self.merge_files();
         }
         Ok(true)
@@ -310,6 +313,17 @@ impl Kv for LsmKv {
     fn checkpoint(&self) -> Result<(), KvError> {
         self.check()?;
         self.shared.flush().map_err(|error| self.shared.fail(&error))?;
+        self.merge_files();
+        Ok(())
+    }
+
+    fn checkpoint_at_leisure(&self) -> Result<(), KvError> {
+        // Without threads nobody else would go on meanwhile.
+        if self.worker.is_none() {
+            return self.checkpoint();
+        }
+        self.check()?;
+        self.shared.flush_at_leisure(&mut throttle::pause).map_err(|error| self.shared.fail(&error))?;
         self.merge_files();
         Ok(())
     }
@@ -502,6 +516,7 @@ impl Shared {
             ahead: ReadAhead::default(),
             state: RwLock::new(State { active: Memtable::default(), version, batches: 0 }),
             flushing: Mutex::new(()),
+            flushes_waiting: AtomicUsize::new(0),
             merging: Mutex::new(Merging::new(config.prefixes)),
             files: Mutex::new(Files { manifest, last_number }),
             failure: OnceLock::new(),
@@ -534,7 +549,7 @@ impl Shared {
             {
                 self.fail(&error);
             }
-            self.merge_all(&mut || thread::sleep(throttle::PAUSE));
+            self.merge_all(&mut throttle::pause);
         }
     }
 
@@ -553,29 +568,6 @@ impl Shared {
                 Err(RecvTimeoutError::Disconnected) => return false,
             }
         }
-    }
-
-    /// Makes everything written so far a sorted file, durably.
-    fn flush(&self) -> io::Result<()> {
-        self.flush_with(lock(&self.flushing))
-    }
-
-    fn flush_with(&self, _alone: MutexGuard<'_, ()>) -> io::Result<()> {
-        let version = {
-            let mut state = self.write();
-            state.seal();
-            Arc::clone(&state.version)
-        };
-        let layers: Vec<_> = version.sealed.iter().map(|table| Layer::Memory(table)).collect();
-        if layers.is_empty() {
-            return Ok(());
-        }
-        let extractor = self.config.prefixes;
-        let older = Older { files: &version.files, extractor, may_read: false };
-        let file = self.write_file(Newer::new(&[], extractor), &layers, older, &mut |_| Ok(()))?;
-        self.flushed_bytes.fetch_add(file.as_ref().map_or(0, |file| file.facts.bytes), Ordering::Relaxed);
-        tracing::debug!(written = ?file.as_ref().map(|file| file.facts), "flushed rows of the state");
-        self.change_files(layers.len(), |files| drop(files.splice(0..0, file)))
     }
 
     /// Writes what the layers say, without their [`garbage`]. `look_up` is told now and then how many bytes are written, and its error ends the work.

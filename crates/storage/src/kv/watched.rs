@@ -99,6 +99,10 @@ impl Kv for WatchedKv {
         seen(&self.failure, true, timed("Checkpoint", || self.kv.checkpoint()))
     }
 
+    fn checkpoint_at_leisure(&self) -> Result<(), KvError> {
+        seen(&self.failure, true, timed("Checkpoint", || self.kv.checkpoint_at_leisure()))
+    }
+
     fn check(&self) -> Result<(), KvError> {
         seen(&self.failure, true, self.kv.check())
     }

@@ -67,6 +67,10 @@ impl Kv for IndexedKv {
         self.kv.checkpoint()
     }
 
+    fn checkpoint_at_leisure(&self) -> Result<(), KvError> {
+        self.kv.checkpoint_at_leisure()
+    }
+
     fn check(&self) -> Result<(), KvError> {
         self.kv.check()
     }

@@ -1,17 +1,21 @@
 //! How fast a merge goes. It would take a whole core, and the longer, the larger the store is. So it pauses while others
 //! write, unless it would fall behind them or room is wanted. See `docs/rfd/0063-throttled-merges.md`.
 
-use std::mem;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+use std::{mem, thread};
 
 use super::Shared;
 use super::compaction::{Limits, Size};
 
 /// After each MiB of rows, which takes about a ninth of that.
-pub(super) const PAUSE: Duration = Duration::from_millis(25);
+const PAUSE: Duration = Duration::from_millis(25);
 /// A merge pauses only while it has written so many times what was flushed since it began. So it ends long before the next of its size is due.
-const LEAD_MIN: u64 = 2;
+pub(super) const LEAD_MIN: u64 = 2;
+
+pub(super) fn pause() {
+    thread::sleep(PAUSE);
+}
 
 /// Of one merge: whether it can afford a pause.
 pub(super) struct Lead<'a> {

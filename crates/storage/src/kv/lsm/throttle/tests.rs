@@ -1,6 +1,8 @@
 //! What others do during a pause is done in its place, so that no test waits.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::thread;
 
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -57,6 +59,52 @@ impl Store {
         assert!(self.kv.shared.read().version.files.last().unwrap().facts.bytes >= MERGED_MIB * MIB);
         pauses
     }
+}
+
+/// Of a flush of 16 MiB. `meanwhile` is told which it is, from 1 on.
+fn pauses_of_flush(store: &Store, mut meanwhile: impl FnMut(u64)) -> u64 {
+    store.write(16 * MIB);
+    let mut pauses = 0;
+    let flushed = store.kv.shared.flush_at_leisure(&mut || {
+        pauses += 1;
+        meanwhile(pauses);
+    });
+    flushed.unwrap();
+    assert!(store.kv.shared.flushed_bytes.load(Ordering::Relaxed) >= (MERGED_MIB + 16) * MIB);
+    pauses
+}
+
+#[test]
+fn a_flush_at_leisure_pauses_while_it_is_well_ahead_of_new_rows() {
+    // A little more than 2 MiB in memory: it is twice that from the fifth MiB on.
+    for (written_mib, expected) in [(0, 16), (2, 13), (8, 1)] {
+        let store = Store::new();
+        let pauses = pauses_of_flush(&store, |pause| store.write(if pause == 1 { written_mib * MIB } else { 0 }));
+        assert_eq!(pauses, expected, "{written_mib} MiB");
+    }
+}
+
+#[test]
+fn not_when_memory_is_short() {
+    let mut store = Store::new();
+    Arc::get_mut(&mut store.kv.shared).unwrap().config.memtable_bytes = 17 * MIB as usize;
+    assert_eq!(pauses_of_flush(&store, |pause| store.write(if pause == 9 { MIB } else { 0 })), 9);
+}
+
+#[test]
+fn nor_once_somebody_waits_for_a_checkpoint() {
+    let store = Store::new();
+    let pauses = thread::scope(|scope| {
+        pauses_of_flush(&store, |pause| {
+            if pause == 3 {
+                scope.spawn(|| store.kv.checkpoint().unwrap());
+                while store.kv.shared.flushes_waiting.load(Ordering::Relaxed) == 0 {
+                    thread::yield_now();
+                }
+            }
+        })
+    });
+    assert_eq!(pauses, 3);
 }
 
 #[test]
