@@ -13,7 +13,7 @@ use openraft::SnapshotPolicy;
 use openraft::metrics::RaftMetrics;
 use openraft::rt::WatchReceiver;
 use openraft::type_config::alias::WatchReceiverOf;
-use storage::{Batch, GroupId, Kv, KvError, SpaceLevel, Wal, blocking, checkpoint_pair, checkpoint_pair_at_leisure};
+use storage::{Batch, GroupId, Kv, SpaceLevel, Urgency, Wal, blocking, checkpoint_pair};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
@@ -162,7 +162,7 @@ pub(crate) struct Inner {
     declining: Arc<AtomicBool>,
     /// See [`Host::report_room`].
     room_bytes: AtomicU64,
-    is_room_low: AtomicBool,
+    room_level: Mutex<SpaceLevel>,
     /// Groups are being stopped on purpose.
     stopping: AtomicBool,
     failure: watch::Sender<Option<Arc<str>>>,
@@ -218,7 +218,7 @@ impl Host {
                 checkpointed: Mutex::new(None),
                 declining: Arc::default(),
                 room_bytes: AtomicU64::new(u64::MAX),
-                is_room_low: AtomicBool::new(false),
+                room_level: Mutex::default(),
                 stopping: AtomicBool::new(false),
                 failure: watch::Sender::new(None),
                 tasks: TaskTracker::new(),
@@ -269,13 +269,13 @@ impl Host {
     /// Makes everything applied so far durable in the KV, and purges the logs of what no follower lacks of it.
     /// Also done whenever the log has grown by [`Config::checkpoint_log_bytes`], now and then, and by [`Host::shutdown`].
     pub async fn checkpoint(&self) {
-        self.inner.checkpoint(checkpoint_pair).await;
+        self.inner.checkpoint(Urgency::Awaited).await;
         self.inner.purge().await;
     }
 
     /// How much the disk can spare at the moment, which bounds what is kept of the logs. While its `level` is low, checkpoints come sooner.
     pub fn report_room(&self, level: SpaceLevel, bytes: u64) {
-        self.inner.is_room_low.store(level == SpaceLevel::Low, Ordering::Relaxed);
+        *self.inner.room_level.lock().expect("no panic while held") = level;
         self.inner.room_bytes.store(bytes, Ordering::Relaxed);
     }
 
@@ -519,17 +519,21 @@ impl Inner {
         .validate()
     }
 
+    fn room_level(&self) -> SpaceLevel {
+        *self.room_level.lock().expect("no panic while held")
+    }
+
     /// Whether the log has grown by enough. The first time it always has: what an earlier
     /// life has left to apply again must not become more from life to life.
     fn is_checkpoint_due(&self) -> bool {
         let limit = self.config.checkpoint_log_bytes.min(2 * self.wal.segment_bytes());
         let last = *self.checkpointed.lock().expect("no panic while held");
         let age_max =
-            if self.is_room_low.load(Ordering::Relaxed) { CHECKPOINT_AGE_MAX_WHEN_LOW } else { CHECKPOINT_AGE_MAX };
+            if self.room_level() == SpaceLevel::Low { CHECKPOINT_AGE_MAX_WHEN_LOW } else { CHECKPOINT_AGE_MAX };
         last.is_none_or(|(at, bytes)| at.elapsed() >= age_max || self.wal.stats().unpacked_bytes - bytes >= limit)
     }
 
-    async fn checkpoint(&self, make_durable: fn(&Wal, &dyn Kv) -> Result<(), KvError>) {
+    async fn checkpoint(&self, urgency: Urgency) {
         let mut moved: Vec<(Replica, SnapshotMeta)> = Vec::new();
         for replica in self.all_replicas() {
             replica.receiver.forget_stale();
@@ -546,7 +550,7 @@ impl Inner {
         *self.checkpointed.lock().expect("no panic while held") =
             Some((Instant::now(), self.wal.stats().unpacked_bytes));
         let is_skipped = Planted::PurgeEarly.is_on();
-        if !is_skipped && let Err(error) = blocking(|| make_durable(&self.wal, &*self.kv)) {
+        if !is_skipped && let Err(error) = blocking(|| checkpoint_pair(&self.wal, &*self.kv, urgency)) {
             // What a failed sync lost cannot be known: go on would be to guess.
             tracing::error!(%error, "the key-value store cannot be checkpointed, stopping all groups");
             self.fail(&format!("the key-value store cannot be checkpointed: {error}"));
@@ -632,8 +636,8 @@ async fn checkpoint_periodically(host: Weak<Inner>) {
             replica.group.shared.store.copies.forget_stale();
         }
         if host.is_checkpoint_due() {
-            let is_room_low = host.is_room_low.load(Ordering::Relaxed);
-            host.checkpoint(if is_room_low { checkpoint_pair } else { checkpoint_pair_at_leisure }).await;
+            let has_room = host.room_level() == SpaceLevel::Ample;
+            host.checkpoint(if has_room { Urgency::Leisurely } else { Urgency::Awaited }).await;
         }
         host.purge().await;
     }

@@ -14,7 +14,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use prost::Message;
-use storage::{Batch, GroupId, Kv, blocking, checkpoint_pair};
+use storage::{Batch, GroupId, Kv, Urgency, blocking, checkpoint_pair};
 
 use crate::codec::proto::replica::State;
 use crate::codec::{DecodeError, encode, proto};
@@ -113,7 +113,7 @@ impl Inner {
 
     fn write_durably(&self, group: GroupId, record: &proto::Replica) -> Result<(), io::Error> {
         write(&*self.kv, group, record)?;
-        checkpoint_pair(&self.wal, &*self.kv).map_err(io::Error::other)
+        checkpoint_pair(&self.wal, &*self.kv, Urgency::Awaited).map_err(io::Error::other)
     }
 
     /// Deletes everything of a replica that is ending. The log goes first: a state without a

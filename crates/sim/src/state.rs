@@ -8,7 +8,7 @@ use base::Planted;
 use bytes::Bytes;
 use server::assembly::Options;
 use storage::{
-    Ahead, Batch, DiskReserve, Kv, KvError, KvSnapshot, LsmConfig, LsmKv, MemoryDisk, MemoryKv, Pairs, Scan,
+    Ahead, Batch, DiskReserve, Kv, KvError, KvSnapshot, LsmConfig, LsmKv, MemoryDisk, MemoryKv, Pairs, Scan, Urgency,
 };
 use tokio::time::Instant;
 
@@ -147,8 +147,8 @@ impl Kv for Slow {
         self.kv.snapshot()
     }
 
-    fn checkpoint(&self) -> Result<(), KvError> {
-        self.kv.checkpoint()
+    fn checkpoint_with(&self, urgency: Urgency) -> Result<(), KvError> {
+        self.kv.checkpoint_with(urgency)
     }
 
     fn check(&self) -> Result<(), KvError> {

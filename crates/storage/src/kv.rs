@@ -236,6 +236,15 @@ pub enum Ahead<'a> {
     From(&'a [u8]),
 }
 
+/// How soon a checkpoint is wanted.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Urgency {
+    /// Somebody waits for it, or for the room that it makes.
+    Awaited,
+    /// It may take longer, to leave the cores to others.
+    Leisurely,
+}
+
 /// An ordered store with atomic batches. Writes are durable only after [`Kv::checkpoint`].
 pub trait Kv: Send + Sync + 'static {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, KvError>;
@@ -253,10 +262,10 @@ pub trait Kv: Send + Sync + 'static {
     /// A view that later writes do not change.
     fn snapshot(&self) -> Result<Arc<dyn KvSnapshot>, KvError>;
     /// Blocks until everything written before the call survives a power cut.
-    fn checkpoint(&self) -> Result<(), KvError>;
-    /// The same when nobody waits for it: it may take longer, to leave the cores to others.
-    fn checkpoint_at_leisure(&self) -> Result<(), KvError> {
-        self.checkpoint()
+    fn checkpoint_with(&self, urgency: Urgency) -> Result<(), KvError>;
+    /// One that is [awaited](Urgency::Awaited).
+    fn checkpoint(&self) -> Result<(), KvError> {
+        self.checkpoint_with(Urgency::Awaited)
     }
     /// Fails when writes would, because something failed in the background. Costs little.
     fn check(&self) -> Result<(), KvError> {

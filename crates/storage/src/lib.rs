@@ -14,9 +14,9 @@ mod wal;
 pub use disk::{Disk, DiskFile, MemoryDisk, OpenMode, RealDisk, blocking};
 pub use kv::{
     Ahead, Batch, Depth, Engine, KEY_BYTES_MAX, Kv, KvError, KvSnapshot, LsmConfig, LsmKv, MemoryKv, Op, Pairs,
-    PrefixExtractor, Scan, WatchedKv, behind_prefix, open_kv,
+    PrefixExtractor, Scan, Urgency, WatchedKv, behind_prefix, open_kv,
 };
-pub use pair::{PairError, StoreId, checkpoint_pair, checkpoint_pair_at_leisure, open_pair};
+pub use pair::{PairError, StoreId, checkpoint_pair, open_pair};
 pub use space::{Directory, DiskReserve, ReserveError, Space, SpaceLevel, Volume};
 pub use wal::{
     Completion, ENTRY_BYTES_MAX, GroupId, GroupLog, HelpConfig, Helper, LOG_VERSION, LogEntry, MetaKey, Position,

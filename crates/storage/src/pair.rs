@@ -22,7 +22,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::disk::Disk;
-use crate::kv::{Batch, Kv, KvError, Scan};
+use crate::kv::{Batch, Kv, KvError, Scan, Urgency};
 use crate::wal::{Position, Wal, WalConfig, WalError};
 
 /// Outside of all cells and groups: no snapshot carries it to another node.
@@ -101,19 +101,11 @@ pub fn open_pair(disk: Arc<dyn Disk>, config: WalConfig, kv: &dyn Kv, mint: Stor
 }
 
 /// Makes the state durable, with a mark of how far the log is.
-pub fn checkpoint_pair(wal: &Wal, kv: &dyn Kv) -> Result<(), KvError> {
-    renew_mark(wal, kv)?;
-    kv.checkpoint()
-}
-
-/// The same with [`Kv::checkpoint_at_leisure`].
-pub fn checkpoint_pair_at_leisure(wal: &Wal, kv: &dyn Kv) -> Result<(), KvError> {
-    renew_mark(wal, kv)?;
-    kv.checkpoint_at_leisure()
-}
-
-fn renew_mark(wal: &Wal, kv: &dyn Kv) -> Result<(), KvError> {
-    if wal.store_id() == StoreId::NONE { Ok(()) } else { write_mark(wal, kv) }
+pub fn checkpoint_pair(wal: &Wal, kv: &dyn Kv, urgency: Urgency) -> Result<(), KvError> {
+    if wal.store_id() != StoreId::NONE {
+        write_mark(wal, kv)?;
+    }
+    kv.checkpoint_with(urgency)
 }
 
 fn write_mark(wal: &Wal, kv: &dyn Kv) -> Result<(), KvError> {

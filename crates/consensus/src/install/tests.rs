@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use storage::{Ahead, Kv, KvError, KvSnapshot, MemoryKv};
+use storage::{Ahead, Kv, KvError, KvSnapshot, MemoryKv, Urgency};
 
 use super::*;
 use crate::types::{Membership, StoredMembership, log_id};
@@ -48,9 +48,9 @@ impl Kv for Dying {
         self.kv.snapshot()
     }
 
-    fn checkpoint(&self) -> Result<(), KvError> {
+    fn checkpoint_with(&self, urgency: Urgency) -> Result<(), KvError> {
         self.step()?;
-        self.kv.checkpoint()
+        self.kv.checkpoint_with(urgency)
     }
 }
 

@@ -196,7 +196,7 @@ mod tests {
     use std::sync::atomic::{AtomicU16, AtomicUsize, Ordering};
     use std::sync::{Arc, Mutex};
 
-    use storage::{Batch, KvSnapshot, MemoryKv};
+    use storage::{Batch, KvSnapshot, MemoryKv, Urgency};
 
     use super::*;
 
@@ -243,8 +243,8 @@ mod tests {
             self.kv.snapshot()
         }
 
-        fn checkpoint(&self) -> Result<(), KvError> {
-            self.kv.checkpoint()
+        fn checkpoint_with(&self, urgency: Urgency) -> Result<(), KvError> {
+            self.kv.checkpoint_with(urgency)
         }
     }
 

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use storage::{Ahead, Batch, Depth, Kv, KvError, KvSnapshot, MemoryKv, Op, Pairs, Scan};
+use storage::{Ahead, Batch, Depth, Kv, KvError, KvSnapshot, MemoryKv, Op, Pairs, Scan, Urgency};
 
 use crate::world::World;
 
@@ -136,8 +136,8 @@ impl Kv for CountingKv {
         self.inner.snapshot()
     }
 
-    fn checkpoint(&self) -> Result<(), KvError> {
-        self.inner.checkpoint()
+    fn checkpoint_with(&self, urgency: Urgency) -> Result<(), KvError> {
+        self.inner.checkpoint_with(urgency)
     }
 }
 

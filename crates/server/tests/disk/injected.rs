@@ -10,11 +10,11 @@ use bytes::Bytes;
 use http::HeaderMap;
 use prost::Message as _;
 use server::assembly::{self, Options, Running, Seams, Writer};
-use storage::{Ahead, Batch, Kv, KvError, KvSnapshot, MemoryDisk, MemoryKv, Pairs, Scan, WalConfig};
+use storage::{Ahead, Batch, Kv, KvError, KvSnapshot, MemoryDisk, MemoryKv, Pairs, Scan, Urgency, WalConfig};
 use temporalio_protos::temporal::api::common::v1::{WorkflowExecution, WorkflowType};
 use temporalio_protos::temporal::api::taskqueue::v1::TaskQueue;
 use temporalio_protos::temporal::api::workflowservice::v1::{
-    GetWorkflowExecutionHistoryRequest, StartWorkflowExecutionRequest,
+    GetWorkflowExecutionHistoryRequest, StartWorkflowExecutionRequest, TerminateWorkflowExecutionRequest,
 };
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status};
@@ -45,6 +45,7 @@ pub(crate) enum Fails {
 pub(crate) struct FaultyKv {
     kv: MemoryKv,
     fails: Arc<AtomicU8>,
+    last_checkpoint: Arc<Mutex<Option<Urgency>>>,
 }
 
 impl FaultyKv {
@@ -91,9 +92,10 @@ impl Kv for FaultyKv {
         self.kv.snapshot()
     }
 
-    fn checkpoint(&self) -> Result<(), KvError> {
+    fn checkpoint_with(&self, urgency: Urgency) -> Result<(), KvError> {
         self.check_for(Fails::Checkpoint)?;
-        self.kv.checkpoint()
+        *self.last_checkpoint.lock().unwrap() = Some(urgency);
+        self.kv.checkpoint_with(urgency)
     }
 
     fn check(&self) -> Result<(), KvError> {
@@ -128,7 +130,8 @@ impl Node {
     pub(crate) async fn with(options: Options, reserve: u64) -> Self {
         let disk = MemoryDisk::new();
         disk.set_capacity(Some(CAPACITY_BYTES));
-        let kv = FaultyKv { kv: MemoryKv::new(), fails: Arc::new(AtomicU8::new(Fails::Nothing as u8)) };
+        let fails = Arc::new(AtomicU8::new(Fails::Nothing as u8));
+        let kv = FaultyKv { kv: MemoryKv::new(), fails, last_checkpoint: Arc::default() };
         let id = options.node;
         let options = Options { disk_reserve: storage::DiskReserve::Bytes(reserve), ..options };
         let seams = Seams {
@@ -206,6 +209,37 @@ impl Node {
             never = work => never,
         };
         assert!(reason.to_string().contains(why), "{reason:?} does not say {why:?}");
+    }
+
+    /// The first refusal of a start.
+    async fn refuses(&self) -> Status {
+        let deadline = Instant::now() + PATIENCE;
+        loop {
+            match self.begin().await {
+                Ok(_) => assert!(Instant::now() < deadline, "never refused"),
+                Err(status) => return status,
+            }
+        }
+    }
+
+    /// Ends the workflow that was begun as this one, which even a full node does, and waits for the next checkpoint.
+    async fn checkpoint_after_end_of(&self, number: u32) -> Urgency {
+        let execution = WorkflowExecution { workflow_id: format!("n{}w{number}", self.id), run_id: String::new() };
+        let request = TerminateWorkflowExecutionRequest {
+            namespace: "default".to_owned(),
+            workflow_execution: Some(execution),
+            ..TerminateWorkflowExecutionRequest::default()
+        };
+        *self.kv.last_checkpoint.lock().unwrap() = None;
+        self.call("TerminateWorkflowExecution", request.encode_to_vec()).await.unwrap();
+        let deadline = Instant::now() + PATIENCE;
+        loop {
+            if let Some(urgency) = *self.kv.last_checkpoint.lock().unwrap() {
+                return urgency;
+            }
+            assert!(Instant::now() < deadline, "no checkpoint");
+            sleep(Duration::from_millis(5)).await;
+        }
     }
 
     async fn serves(&self) {
@@ -313,16 +347,24 @@ async fn a_read_without_handles_is_survived() {
 async fn below_the_reserve_nothing_begins_until_there_is_room() {
     let node = Node::start().await;
     node.disk.set_capacity(Some(node.disk.used() + 3 * SEGMENT_BYTES));
-    let deadline = Instant::now() + PATIENCE;
-    let refusal = loop {
-        match node.begin().await {
-            Ok(_) => assert!(Instant::now() < deadline, "never refused"),
-            Err(status) => break status,
-        }
-    };
+    let refusal = node.refuses().await;
     assert_eq!(refusal.code(), Code::ResourceExhausted, "{refusal}");
     assert!(refusal.message().contains("disk of node 1") && refusal.message().contains("in memory"), "{refusal}");
     node.read().await.unwrap();
     node.disk.set_capacity(None);
     node.serves().await;
+}
+
+#[tokio::test]
+async fn periodic_checkpoints_take_their_time_unless_room_is_short() {
+    let reserve = CAPACITY_BYTES / 4;
+    // Low, and critical.
+    for capacity in [reserve, reserve / 4] {
+        let node = Node::with_reserve(reserve).await;
+        node.begin().await.unwrap();
+        assert_eq!(node.checkpoint_after_end_of(1).await, Urgency::Leisurely);
+        node.disk.set_capacity(Some(capacity));
+        assert_eq!(node.refuses().await.code(), Code::ResourceExhausted);
+        assert_eq!(node.checkpoint_after_end_of(2).await, Urgency::Awaited, "on {capacity} bytes");
+    }
 }

@@ -52,7 +52,7 @@ use self::merging::Merging;
 use self::prefetch::prefetch;
 use self::prefix::Digest;
 pub use self::prefix::PrefixExtractor;
-use super::{Ahead, Batch, Depth, KeyRange, Kv, KvError, KvSnapshot, Op, Pairs, Scan};
+use super::{Ahead, Batch, Depth, KeyRange, Kv, KvError, KvSnapshot, Op, Pairs, Scan, Urgency};
 use crate::disk::{Disk, DiskFile, OpenMode, blocking};
 use crate::space::DiskReserve;
 
@@ -310,20 +310,14 @@ impl Kv for LsmKv {
         Ok(Arc::new(LsmSnapshot(Arc::clone(&state.version))))
     }
 
-    fn checkpoint(&self) -> Result<(), KvError> {
+    fn checkpoint_with(&self, urgency: Urgency) -> Result<(), KvError> {
         self.check()?;
-        self.shared.flush().map_err(|error| self.shared.fail(&error))?;
-        self.merge_files();
-        Ok(())
-    }
-
-    fn checkpoint_at_leisure(&self) -> Result<(), KvError> {
-        // Without threads nobody else would go on meanwhile.
-        if self.worker.is_none() {
-            return self.checkpoint();
-        }
-        self.check()?;
-        self.shared.flush_at_leisure(&mut throttle::pause).map_err(|error| self.shared.fail(&error))?;
+        // Without threads nobody else would go on during a pause.
+        let flushed = match urgency {
+            Urgency::Leisurely if self.worker.is_some() => self.shared.flush_at_leisure(&mut throttle::pause),
+            Urgency::Leisurely | Urgency::Awaited => self.shared.flush(),
+        };
+        flushed.map_err(|error| self.shared.fail(&error))?;
         self.merge_files();
         Ok(())
     }

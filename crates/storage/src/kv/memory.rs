@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 use rpds::RedBlackTreeMapSync;
 
-use super::{Ahead, Batch, Kv, KvError, KvSnapshot, Op, Pairs, Scan};
+use super::{Ahead, Batch, Kv, KvError, KvSnapshot, Op, Pairs, Scan, Urgency};
 
 /// The most states since the last checkpoint that a power cut can fall back to.
 const STATES_MAX: usize = 4096;
@@ -99,7 +99,7 @@ impl Kv for MemoryKv {
         Ok(Arc::new(MemorySnapshot { map: self.lock().current.clone() }))
     }
 
-    fn checkpoint(&self) -> Result<(), KvError> {
+    fn checkpoint_with(&self, _: Urgency) -> Result<(), KvError> {
         let mut inner = self.lock();
         inner.synced = inner.current.clone();
         inner.since.clear();

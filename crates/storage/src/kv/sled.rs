@@ -25,7 +25,7 @@ use ::sled::{Db, IVec, Tree};
 use bytes::Bytes;
 
 use super::resolve::{Writes, resolve};
-use super::{Ahead, Batch, Kv, KvError, KvSnapshot, Pairs, Scan};
+use super::{Ahead, Batch, Kv, KvError, KvSnapshot, Pairs, Scan, Urgency};
 
 const TREE: &str = "state";
 /// Name of the file, and in sled's default tree the key, of the checkpoint's number.
@@ -143,7 +143,7 @@ impl Kv for SledKv {
         Ok(Arc::new(SledSnapshot { shared: self.shared.clone(), replaced }))
     }
 
-    fn checkpoint(&self) -> Result<(), KvError> {
+    fn checkpoint_with(&self, _: Urgency) -> Result<(), KvError> {
         let mut checkpoints = self.shared.checkpoints.lock().unwrap_or_else(PoisonError::into_inner);
         let number = checkpoints.number + 1;
         self.shared.db.insert(CHECKPOINT, &number.to_be_bytes())?;

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::{Ahead, Batch, Kv, KvError, KvSnapshot, Pairs, Scan};
+use super::{Ahead, Batch, Kv, KvError, KvSnapshot, Pairs, Scan, Urgency};
 
 /// Any [`Kv`] under watch. Cheap to clone.
 #[derive(Clone)]
@@ -95,12 +95,8 @@ impl Kv for WatchedKv {
         Ok(Arc::new(WatchedSnapshot { snapshot, failure: Arc::clone(&self.failure) }))
     }
 
-    fn checkpoint(&self) -> Result<(), KvError> {
-        seen(&self.failure, true, timed("Checkpoint", || self.kv.checkpoint()))
-    }
-
-    fn checkpoint_at_leisure(&self) -> Result<(), KvError> {
-        seen(&self.failure, true, timed("Checkpoint", || self.kv.checkpoint_at_leisure()))
+    fn checkpoint_with(&self, urgency: Urgency) -> Result<(), KvError> {
+        seen(&self.failure, true, timed("Checkpoint", || self.kv.checkpoint_with(urgency)))
     }
 
     fn check(&self) -> Result<(), KvError> {

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use storage::{
-    Batch, Kv, MemoryDisk, MemoryKv, MetaKey, PairError, RealDisk, StoreId, Wal, WalConfig, WalError, checkpoint_pair,
-    open_pair,
+    Batch, Kv, MemoryDisk, MemoryKv, MetaKey, PairError, RealDisk, StoreId, Urgency, Wal, WalConfig, WalError,
+    checkpoint_pair, open_pair,
 };
 
 use crate::engines::{ENGINES, Store};
@@ -54,7 +54,7 @@ impl Pair {
                 }
             }
             write(&**self.state.kv(), next);
-            checkpoint_pair(&wal, &**self.state.kv()).unwrap();
+            checkpoint_pair(&wal, &**self.state.kv(), Urgency::Awaited).unwrap();
             wal.shutdown();
         };
         block_on(async { tokio::join!(wal.run_writer(), steps) });
@@ -179,7 +179,7 @@ fn live(disk: &MemoryDisk, kv: &MemoryKv, random: &mut Random, steps: u64) -> Re
                 0 => log.purge(next.saturating_sub(4), Bytes::from("m"), Box::new(|_| {})),
                 1 => log.save_meta(MetaKey::Vote, Bytes::from("v"), Box::new(|_| {})),
                 2 => write(kv, step),
-                3 => checkpoint_pair(&wal, kv).unwrap(),
+                3 => checkpoint_pair(&wal, kv, Urgency::Leisurely).unwrap(),
                 _ => tokio::task::yield_now().await,
             }
         }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use storage::{Ahead, Batch, Kv, KvError, KvSnapshot, Op, Pairs, Scan};
+use storage::{Ahead, Batch, Kv, KvError, KvSnapshot, Op, Pairs, Scan, Urgency};
 
 use super::Index;
 use super::shelf::Shelf;
@@ -63,12 +63,8 @@ impl Kv for IndexedKv {
         self.kv.snapshot()
     }
 
-    fn checkpoint(&self) -> Result<(), KvError> {
-        self.kv.checkpoint()
-    }
-
-    fn checkpoint_at_leisure(&self) -> Result<(), KvError> {
-        self.kv.checkpoint_at_leisure()
+    fn checkpoint_with(&self, urgency: Urgency) -> Result<(), KvError> {
+        self.kv.checkpoint_with(urgency)
     }
 
     fn check(&self) -> Result<(), KvError> {

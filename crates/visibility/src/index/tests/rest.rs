@@ -155,8 +155,8 @@ impl Kv for Short {
         self.0.snapshot()
     }
 
-    fn checkpoint(&self) -> Result<(), KvError> {
-        self.0.checkpoint()
+    fn checkpoint_with(&self, urgency: storage::Urgency) -> Result<(), KvError> {
+        self.0.checkpoint_with(urgency)
     }
 }
 
