@@ -19,11 +19,12 @@ from processes import resident_bytes
 from servers import DevServer, free_port
 
 WORKFLOWS = 200
+CHECKS = "instructions of openraft's checks"
 # The instructions are those of the build that is tested, with our assertions and less optimized than a release.
 # Their bounds are for a machine so slow that each commit is applied by itself; naps save others some of them (RFD 44).
 BOUNDS = {
     "instructions": 1_950_000,
-    "instructions of openraft's checks": 2_450_000,
+    CHECKS: 2_450_000,
     "instructions with 3,000 dynamic settings": 2_050_000,
     "syncs of the log": 5,
     # A busy machine needs fewer: what is said by then goes together.
@@ -60,7 +61,7 @@ def sums(profile: pathlib.Path) -> Counter[str]:
     totals, name = Counter(), "instructions"
     for line in profile.read_text().splitlines():
         if line.startswith("fn="):
-            name = "instructions of openraft's checks" if SELF_CHECK.match(line) else "instructions"
+            name = CHECKS if SELF_CHECK.match(line) else "instructions"
         elif line[:1].isdigit():
             totals[name] += int(line.split()[1])
     return totals
@@ -128,14 +129,17 @@ def main() -> None:
         path = pathlib.Path(folder)
         counted = calls(sys.argv[1], path) | instructions(sys.argv[1], path / "plain") | instructions_with_settings(sys.argv[1], path)
         each = shard_kb(sys.argv[1], path)
-    too_many = [name for name, bound in BOUNDS.items() if counted[name] > bound]
-    for name, bound in BOUNDS.items():
+    # A release has no such checks. In the build of the gate they must be found.
+    is_release = "--any-build" in sys.argv[2:] and CHECKS not in counted
+    bounds = {name: bound for name, bound in BOUNDS.items() if not (is_release and name == CHECKS)}
+    too_many = [name for name, bound in bounds.items() if counted[name] > bound]
+    for name, bound in bounds.items():
         print(f"for each workflow {counted[name]:,.1f} {name}, at most {bound:,}")
     print(f"for each shard {each:.0f} KB, at most {SHARD_KB_MAX}")
     assert each <= SHARD_KB_MAX, "a shard takes more memory than before"
     assert not too_many, f"more than before: {too_many}"
     # What cannot be counted any more would be below every bound.
-    assert all(counted[name] >= 1 for name in BOUNDS), "not every figure was counted"
+    assert all(counted[name] >= 1 for name in bounds), "not every figure was counted"
 
 
 main()

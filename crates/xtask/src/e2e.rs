@@ -50,6 +50,7 @@ pub(crate) fn e2e(names: &[String], mode: Option<Mode>, binary: Option<PathBuf>)
             );
         }
     }
+    let is_given = binary.is_some();
     let binary = match binary {
         Some(binary) => fs::canonicalize(&binary).with_context(|| format!("there is no {}", binary.display()))?,
         None => shell::tested("perpetuo")?,
@@ -74,7 +75,7 @@ pub(crate) fn e2e(names: &[String], mode: Option<Mode>, binary: Option<PathBuf>)
             "cluster" => python(&binary, "walk.py")?,
             "archive" => python(&binary, "archive.py")?,
             "power" => power(&binary)?,
-            "counted" => counted::run(&binary)?,
+            "counted" => counted::run(&binary, is_given)?,
             "floor" => floor(&binary)?,
             "go" => go(&binary)?,
             _ => unreachable!("every suite is listed"),

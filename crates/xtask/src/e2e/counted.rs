@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::Path;
+use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 
@@ -10,11 +11,14 @@ use crate::shell;
 /// For nineteen times as much that is pending: its trees are deeper, and nothing else may grow.
 const WIDE_PERCENT_MAX: u64 = 150;
 
-pub(super) fn run(binary: &Path) -> Result<()> {
+/// A program that `is_given` may be a release, which has no assertions to be counted.
+pub(super) fn run(binary: &Path, is_given: bool) -> Result<()> {
     shell::need("strace", "-V", &["strace"])?;
     shell::need("valgrind", "--version", &["valgrind"])?;
     wide_run()?;
-    super::python(binary, "counted.py")
+    let mut suite = Command::new(super::python_environment()?);
+    suite.arg(super::folder().join("counted.py")).arg(binary).args(is_given.then_some("--any-build"));
+    shell::run_suite(suite.current_dir(shell::root()), super::SUITE_MAX)
 }
 
 /// See `crates/execution/tests/big.rs`.
