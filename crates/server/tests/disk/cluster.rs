@@ -69,9 +69,8 @@ async fn a_majority_with_room_goes_on_and_a_minority_is_spared() {
     })
     .await;
     let before = first.disk.used();
-    let mut begun = 0;
-    while begun < 2_000 {
-        begun += u32::from(second.begin().await.is_ok());
+    for _ in 0..2_000 {
+        until("begun", async || second.begin().await.is_ok()).await;
     }
     assert!(first.disk.used() <= before + room, "what others write does not fill its disk");
 

@@ -145,8 +145,8 @@ fn open_segment(disk: &dyn Disk, sequence: u64, may_be_unborn: bool) -> Result<O
     let mut bytes = [0; DATA_START as usize];
     let read = file.read_at(0, &mut bytes).map_err(failed("read"))?;
     let header = SegmentHeader::decode(&bytes[..read]).filter(|header| header.sequence == sequence);
-    let version = header.map_or(PLAIN_VERSION, |header| header.version);
-    let segment = Arc::new(Segment { sequence, name: name.clone(), file, len, version });
+    let (version, previous_end) = header.map_or((PLAIN_VERSION, 0), |header| (header.version, header.previous_end));
+    let segment = Arc::new(Segment { sequence, name: name.clone(), file, len, version, previous_end });
     match header {
         Some(_) if !(PLAIN_VERSION..=VERSION).contains(&version) => {
             let reason =

@@ -34,6 +34,8 @@ pub(super) struct Segment {
     pub(super) file: Arc<dyn DiskFile>,
     pub(super) len: u64,
     pub(super) version: u32,
+    /// See [`SegmentHeader::previous_end`].
+    pub(super) previous_end: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -62,7 +64,8 @@ impl Segment {
         if sync {
             file.sync_data().map_err(failed("header sync"))?;
         }
-        Ok(Self { sequence: header.sequence, name, file, len: header.len, version: header.version })
+        let SegmentHeader { version, sequence, previous_end, len, .. } = header;
+        Ok(Self { sequence, name, file, len, version, previous_end })
     }
 
     /// Whether its records may be packed.

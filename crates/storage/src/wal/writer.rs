@@ -383,7 +383,7 @@ impl Writer {
     }
 
     fn is_cleaning_due(&self) -> bool {
-        cleaning::is_due(&self.closed, &self.shared.cells(), self.config.segment_bytes)
+        cleaning::is_due(&self.closed, &self.head, &self.shared.cells(), self.config.segment_bytes)
     }
 
     /// Moves a part of what is live in the oldest segment to the head.

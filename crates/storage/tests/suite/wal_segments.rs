@@ -1,11 +1,13 @@
 //! Segments come and go: rolling, recycling, cleaning, records of unusual size.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use storage::{Disk, MemoryDisk, MetaKey, OpenMode, Wal, WalConfig, WalError};
+use storage::{Disk, LogEntry, MemoryDisk, MetaKey, OpenMode, Wal, WalConfig, WalError};
 
+use crate::random::Random;
 use crate::wal_basics::{Bench, check_entries, entries, with_writer};
 
 fn config() -> WalConfig {
@@ -163,6 +165,79 @@ fn an_idle_group_with_little_in_the_log_makes_it_no_longer() {
         most
     };
     assert_eq!([false, true].map(most), [5, 5]);
+}
+
+/// Room is sought for a record as it is before it is packed, so that large ones leave their segments all but empty. They
+/// would leave the next ones so, too.
+#[test]
+fn entries_that_all_live_stay_where_they_are() {
+    for len in [3000, 5000, 8000, 20_000] {
+        let bench = Bench::new(&config());
+        bench.wal.pack_entries();
+        bench.disk.set_sync_latency(Duration::from_millis(1));
+        let append = async |bench: &Bench, indexes: Range<u64>| {
+            indexes.for_each(|index| bench.wal.group(1).append(entries(index..index + 1, len), bench.done()));
+            comes_to_rest(bench).await;
+            assert_eq!(bench.wal.stats().moved_bytes, 0, "of entries of {len} bytes");
+        };
+        let disk = with_writer(bench, async |bench| append(bench, 1..100).await);
+        with_writer(Bench::open(disk, &config()), async |bench| append(bench, 100..200).await);
+    }
+}
+
+#[test]
+fn segments_that_are_all_but_empty_are_a_gain_once_they_are_dead() {
+    let bench = Bench::new(&config());
+    bench.wal.pack_entries();
+    with_writer(bench, async |bench| {
+        bench.wal.group(7).append(entries(1..4, 50), bench.done());
+        let log = bench.wal.group(1);
+        for index in 1..200 {
+            log.append(entries(index..index + 1, 7600), bench.done());
+            log.purge(index, Bytes::from("m"), bench.done());
+            settled(bench).await;
+            assert!(segments(&bench.disk) <= 8, "after {index} entries: {:?}", bench.disk.list());
+        }
+        check_entries(&bench.wal.group(7), 1..4, 50);
+    });
+}
+
+#[test]
+fn moving_ends_whatever_the_records_are_like() {
+    let moved = (0..100).map(|seed| {
+        let (bench, mut random) = (Bench::new(&config()), Random::new(seed));
+        bench.wal.pack_entries();
+        bench.disk.set_sync_latency(Duration::from_millis(1));
+        let wal = bench.wal.clone();
+        with_writer(bench, async |bench| {
+            let (len_max, noise_max) = (1 << (6 + random.below(10)), 1 << random.below(16));
+            let mut nexts = [1; 3];
+            for _ in 0..200 {
+                let group = random.below(3);
+                let (log, next) = (bench.wal.group(group), &mut nexts[group as usize]);
+                let len = random.below(len_max);
+                let noise = random.below(noise_max).min(len);
+                let mut payload = random.bytes(noise as usize);
+                payload.resize(len as usize, 0);
+                log.append(vec![LogEntry { index: *next, payload: payload.into() }], bench.done());
+                // The first keeps everything, as for a follower that is away.
+                if group > 0 && random.below(4 * group) == 0 {
+                    log.purge(*next, Bytes::from("m"), bench.done());
+                }
+                *next += 1;
+                comes_to_rest(bench).await;
+            }
+        });
+        wal.stats().moved_bytes
+    });
+    assert!(moved.filter(|bytes| *bytes > 0).count() > 10, "too little was moved to tell");
+}
+
+/// On a disk whose syncs take a millisecond, of a clock that is paused.
+async fn comes_to_rest(bench: &Bench) {
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    let stats = bench.wal.stats();
+    assert_eq!(stats.queue_bytes, 0, "the log writes although nobody asks for it: {stats:?}");
 }
 
 /// Moving goes on between two writes, and what it moves may be cut off by a call that waits
