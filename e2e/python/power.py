@@ -3,13 +3,17 @@
 The node's data lies on an ext4 of its own, whose device is a file on an XFS. That file is copied by reflink, which takes
 an instant: the copy is what a disk holds when the power fails then. A node is started on each copy.
 
+Then a device refuses a write. The node ends, and is started again on a page cache that has what the device lacks.
+
     unshare --mount python3 e2e/python/power.py BINARY
 """
 
 import asyncio
 import contextlib
 import fcntl
+import os
 import pathlib
+import struct
 import subprocess
 import sys
 import tempfile
@@ -22,7 +26,12 @@ from temporalio.service import RPCError, RPCStatusCode
 from servers import DevServer
 
 # linux/fs.h
-FICLONE = 0x40049409
+FICLONE, FIBMAP = 0x40049409, 1
+BLOCK_BYTES = 4096
+SMALL_DEVICE_BYTES = 256 << 20
+# Of the log of a new node: beyond what it has written, and within a large start.
+BAD_BLOCK = 64
+EXIT_OF_STORAGE = 74
 USERS, CUTS = 16, 5
 # A checkpoint of the state lies between two cuts, now and then.
 PAUSE = 2.5
@@ -33,19 +42,19 @@ Promises = dict[str, tuple[str, int]]
 
 
 @contextlib.contextmanager
-def mounted(image: pathlib.Path, folder: pathlib.Path) -> Iterator[pathlib.Path]:
+def mounted(source: pathlib.Path | str, folder: pathlib.Path, how: tuple[str, ...] = ("-o", "loop")) -> Iterator[pathlib.Path]:
     folder.mkdir()
-    subprocess.run(["mount", "-o", "loop", str(image), str(folder)], check=True)
+    subprocess.run(["mount", *how, str(source), str(folder)], check=True)
     try:
         yield folder
     finally:
         subprocess.run(["umount", str(folder)], check=True)
 
 
-def make(kind: str, image: pathlib.Path, size: int) -> pathlib.Path:
+def make(kind: str, image: pathlib.Path, size: int, *options: str) -> pathlib.Path:
     with open(image, "wb") as file:
         file.truncate(size)
-    subprocess.run([f"mkfs.{kind}", "-q", str(image)], check=True)
+    subprocess.run([f"mkfs.{kind}", "-q", *options, str(image)], check=True)
     return image
 
 
@@ -100,6 +109,48 @@ async def cut_under_load(binary: str, device: pathlib.Path, disk: pathlib.Path) 
     return cuts
 
 
+@contextlib.contextmanager
+def bad_block(device: pathlib.Path, file: pathlib.Path, number: int) -> Iterator[None]:
+    """That block of the file, which has zeros, cannot be written: it is the one hole of the device, and there is no room to fill it."""
+    with open(file, "rb") as opened:
+        assert os.pread(opened.fileno(), BLOCK_BYTES, number * BLOCK_BYTES) == bytes(BLOCK_BYTES)
+        (block,) = struct.unpack("i", fcntl.ioctl(opened, FIBMAP, struct.pack("i", number)))
+    ballast = device.with_name("ballast")
+    subprocess.run(["fallocate", "--length", str(SMALL_DEVICE_BYTES), device], check=True)
+    subprocess.run(["fallocate", "--punch-hole", "--offset", str(block * BLOCK_BYTES), "--length", str(BLOCK_BYTES), device], check=True)
+    room = os.statvfs(device)
+    subprocess.run(["fallocate", "--length", str(room.f_bfree * room.f_frsize), ballast], check=True)
+    yield
+    ballast.unlink()
+
+
+async def go_on_after_a_failed_sync(binary: str, device: pathlib.Path, data: pathlib.Path) -> Promises:
+    with DevServer(binary, data=str(data)) as server:
+        client = await Client.connect(server.address)
+        before = await client.start_workflow("Nobody", id="before", task_queue="nobody")
+        with bad_block(device, min((data / "wal").glob("*.wal")), BAD_BLOCK):
+            noise = os.urandom((BAD_BLOCK + 8) * BLOCK_BYTES)
+            doomed = asyncio.create_task(client.start_workflow("Nobody", noise, id="doomed", task_queue="nobody"))
+            assert await asyncio.to_thread(server.process.wait, 30) == EXIT_OF_STORAGE
+            assert doomed.cancel() or doomed.exception(), "acknowledged, though its sync has failed"
+        server.start()
+        client = await Client.connect(server.address)
+        after = await client.start_workflow("Nobody", id="after", task_queue="nobody")
+        server.kill()
+    return {handle.id: (handle.result_run_id, 0) for handle in (before, after)}
+
+
+async def failed_sync(binary: str, folder: pathlib.Path) -> None:
+    with mounted("tmpfs", folder / "memory", ("-t", "tmpfs", "-o", f"size={SMALL_DEVICE_BYTES + BLOCK_BYTES}")) as memory:
+        # Tables that are zeroed later would make more holes.
+        device = make("ext4", memory / "disk.img", SMALL_DEVICE_BYTES, "-b", str(BLOCK_BYTES), "-E", "lazy_itable_init=0")
+        with mounted(device, folder / "failing") as disk:
+            promised = await go_on_after_a_failed_sync(binary, device, disk / "data")
+        with mounted(device, folder / "without-cache") as disk:
+            await check(binary, disk / "data", promised)
+    print("a failed sync, a start, and the end of the page cache: all there", flush=True)
+
+
 async def main(binary: str) -> None:
     with tempfile.TemporaryDirectory(prefix="perpetuo-power-") as scratch:
         folder = pathlib.Path(scratch)
@@ -111,6 +162,7 @@ async def main(binary: str) -> None:
                 with mounted(copy, folder / f"after-{number}") as after:
                     await check(binary, after / "data", promised)
                 print(f"power cut {number + 1}: {len(promised)} workflows, all there", flush=True)
+        await failed_sync(binary, folder)
 
 
 asyncio.run(main(sys.argv[1]))

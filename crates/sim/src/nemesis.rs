@@ -23,6 +23,9 @@ pub(crate) enum Kind {
     /// The next sync of the disk fails: the node must stop by itself. Whatever it does then must not
     /// matter, until the power is cut; it starts again after `then`.
     FailSync,
+    /// The same, but it is started again while its machine goes on, as by a supervisor. After `then` more its power is cut
+    /// for a moment.
+    FailSyncAndRestart,
     /// Somebody else takes most of the room on the disk: the node refuses what is new, and stops by
     /// itself should the log find none. After `then` more its power is cut for a moment.
     FillDisk,
@@ -140,7 +143,7 @@ impl Kind {
         match self {
             Self::PowerCut | Self::Kill | Self::Decay => (20..4_000, 0..1),
             Self::Drain => (200..4_000, 0..1),
-            Self::FailSync => (100..3_000, 20..4_000),
+            Self::FailSync | Self::FailSyncAndRestart => (100..3_000, 20..4_000),
             Self::FillDisk => (100..3_000, 100..3_000),
             Self::SlowDisk => (500..6_000, 10..300),
             // Longer than a leader's lease, most of the time.
@@ -162,6 +165,7 @@ impl Kind {
                 | Self::Kill
                 | Self::Drain
                 | Self::FailSync
+                | Self::FailSyncAndRestart
                 | Self::FillDisk
                 | Self::Usurp
                 | Self::LoseDisk
@@ -179,12 +183,19 @@ impl Trouble {
 
     /// When the node is up again.
     fn over_at(&self) -> Duration {
-        let then = if matches!(self.kind, Kind::FailSync | Kind::FillDisk | Kind::LoseDisk) {
+        let then = if matches!(self.kind, Kind::FailSync | Kind::FailSyncAndRestart | Kind::FillDisk | Kind::LoseDisk) {
             self.then
         } else {
             Duration::ZERO
         };
         self.at + self.lasts + then + MOMENT
+    }
+
+    /// `later` comes when it has lasted, and after `then` more the power is cut for a moment.
+    fn before_power_cut(&self, first: Fault, later: &[Fault]) -> Vec<(Duration, Fault)> {
+        let Self { at, node, lasts, then, .. } = *self;
+        let cut = [(at + lasts + then, Fault::PowerCut(node)), (at + lasts + then + MOMENT, Fault::Start(node))];
+        [(at, first)].into_iter().chain(later.iter().map(|fault| (at + lasts, *fault))).chain(cut).collect()
     }
 
     fn strikes(&self) -> Vec<Strike> {
@@ -203,12 +214,10 @@ impl Trouble {
                 (at + lasts, Fault::PowerCut(node)),
                 (at + lasts + then, Fault::Start(node)),
             ],
-            Kind::FillDisk => vec![
-                (at, Fault::FillDisk(node)),
-                (at + lasts, Fault::FreeDisk(node)),
-                (at + lasts + then, Fault::PowerCut(node)),
-                (at + lasts + then + MOMENT, Fault::Start(node)),
-            ],
+            Kind::FailSyncAndRestart => {
+                self.before_power_cut(Fault::FailSync(node), &[Fault::Kill(node), Fault::Start(node)])
+            }
+            Kind::FillDisk => self.before_power_cut(Fault::FillDisk(node), &[Fault::FreeDisk(node)]),
             Kind::SlowDisk => {
                 vec![(at, Fault::SyncLatency(node, Some(then))), (healed_at, Fault::SyncLatency(node, None))]
             }

@@ -1,6 +1,9 @@
 //! The disk as a seam. A [`Disk`] is one directory; names are flat. What is written is
 //! durable only after [`DiskFile::sync_data`], and a new or removed name only after
 //! [`Disk::sync_dir`]. A simulated disk loses the rest at a power cut.
+//!
+//! What a start reads need not be on the device: the process before may have ended ahead of a sync, or because one failed.
+//! After the latter no sync takes it there, until it is written again. See `docs/rfd/0067-what-a-start-finds.md`.
 
 mod cold;
 mod memory;

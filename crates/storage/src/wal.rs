@@ -197,8 +197,12 @@ impl Wal {
         let found = manifest::read(&*disk)?;
         let mut log = recovery::open(&*disk, found.map(|(_, content)| content))?;
         check(&FoundLog { store: found.map(|(_, content)| content.store), end: log.position() })?;
+        if config.sync {
+            log.secure_last_write()?;
+        }
         let content = Content { store: mint, first: log.first().unwrap_or(1), head: log.head().unwrap_or(0) };
         let manifest = Manifest::open(&*disk, config.sync, found, content)?;
+        log.remove_disowned(&*disk)?;
         let shared = Arc::new(Shared {
             disk,
             config,

@@ -183,7 +183,7 @@ impl MemoryDisk {
     }
 
     /// The n-th sync from now fails, 1 being the next. The writes it was to cover stay
-    /// unsynced, also when a later sync of the file succeeds.
+    /// unsynced, also when a later sync of the file succeeds, unless they are written again.
     ///
     /// Which sync that is, nobody can say while threads use the disk: the WAL's writer has
     /// another one prepare its next file. Run it as a task, [`crate::Wal::run_writer`].
@@ -522,6 +522,7 @@ impl FileState {
         for write in std::mem::take(&mut self.unsynced) {
             if !self.dropped.is_empty() {
                 write.apply(&mut self.synced);
+                self.dropped.iter_mut().for_each(|dropped| write.supersede(dropped));
                 continue;
             }
             match write {
@@ -594,6 +595,15 @@ impl Write {
         match self {
             Self::Data { offset, data } => content.write(*offset, data),
             Self::SetLen(len) => content.set_len(*len),
+        }
+    }
+
+    /// Where both have bytes, those of the older one never reach the device any more.
+    fn supersede(&self, older: &mut Self) {
+        if let (Self::Data { offset, data }, Self::Data { offset: old_offset, data: old }) = (self, older) {
+            let new = data.iter().skip(old_offset.saturating_sub(*offset) as usize);
+            let old = old.iter_mut().skip(offset.saturating_sub(*old_offset) as usize);
+            old.zip(new).for_each(|(old, new)| *old = *new);
         }
     }
 

@@ -62,7 +62,7 @@ pub(super) fn read(disk: &dyn Disk) -> Result<Option<(u64, Content)>, WalError> 
 }
 
 impl Manifest {
-    /// Goes on with what was found, or begins with `content`, durably.
+    /// Goes on with what was found, or begins with `content`. Either is written, since only the page cache may have the former.
     pub(super) fn open(
         disk: &dyn Disk,
         sync: bool,
@@ -73,16 +73,16 @@ impl Manifest {
         let exists = disk.list().map_err(failed("list"))?.iter().any(|name| name == NAME);
         let mode = if exists { OpenMode::Existing } else { OpenMode::CreateNew };
         let file = disk.open(NAME, mode).map_err(failed("open"))?;
-        let Some((number, found)) = found else {
+        if found.is_none() {
             file.set_len(SLOTS * SLOT_DISTANCE).map_err(failed("preallocate"))?;
-            let mut manifest = Self { file, sync, number: 0, content };
-            manifest.write(content)?;
-            if sync {
-                disk.sync_dir().map_err(failed("directory sync"))?;
-            }
-            return Ok(manifest);
-        };
-        Ok(Self { file, sync, number, content: found })
+        }
+        let (number, content) = found.unwrap_or((0, content));
+        let mut manifest = Self { file, sync, number, content };
+        manifest.write(content)?;
+        if sync {
+            disk.sync_dir().map_err(failed("directory sync"))?;
+        }
+        Ok(manifest)
     }
 
     pub(super) fn store(&self) -> StoreId {

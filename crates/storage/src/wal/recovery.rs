@@ -31,9 +31,26 @@ pub(super) struct Log {
     pub(super) end: u64,
     pub(super) epoch: u32,
     pub(super) spares: Vec<String>,
+    /// Segments that were being removed: a power cut may have spared any of them.
+    disowned: Vec<u64>,
+    /// What lies before `end`, of the last write: a batch, or else the header. Each one before it was synced.
+    last_write: Vec<u8>,
 }
 
 impl Log {
+    /// Before anything builds on the last write. Its sync may have failed, so that only the page cache has it.
+    pub(super) fn secure_last_write(&self) -> Result<(), WalError> {
+        let Some(head) = self.segments.back() else { return Ok(()) };
+        let failed = |operation| move |error| io_error(operation, &head.name, &error);
+        head.file.write_at(self.end - self.last_write.len() as u64, &self.last_write).map_err(failed("write"))?;
+        head.file.sync_data().map_err(failed("sync"))
+    }
+
+    /// Once the manifest that disowns them is known to be durable.
+    pub(super) fn remove_disowned(&self, disk: &dyn Disk) -> Result<(), WalError> {
+        self.disowned.iter().try_for_each(|sequence| remove(disk, &segment_name(*sequence)))
+    }
+
     pub(super) fn first(&self) -> Option<u64> {
         self.segments.front().map(|segment| segment.sequence)
     }
@@ -51,6 +68,8 @@ impl Log {
 struct Replay {
     groups: BTreeMap<GroupId, Group>,
     epoch: u32,
+    /// Within the segment that was replayed last.
+    last_write_start: u32,
 }
 
 #[derive(Default)]
@@ -70,7 +89,6 @@ pub(super) fn open(disk: &dyn Disk, known: Option<Content>) -> Result<Log, WalEr
     let names = disk.list().map_err(|error| io_error("list", ".", &error))?;
     let mut sequences: Vec<u64> = names.iter().filter_map(|name| segment_sequence(name)).collect();
     sequences.sort_unstable();
-    // They were being removed, and a power cut may have spared any of them.
     let disowned = sequences.partition_point(|sequence| known.is_some_and(|known| *sequence < known.first));
     let (disowned, sequences) = sequences.split_at(disowned);
     if let Some(known) = known {
@@ -110,8 +128,8 @@ pub(super) fn open(disk: &dyn Disk, known: Option<Content>) -> Result<Log, WalEr
     }
     let segments: VecDeque<_> = found.into_iter().map(|found| found.segment).collect();
     let groups = replay.finish(segments.back())?;
-    disowned.iter().try_for_each(|sequence| remove(disk, &segment_name(*sequence)))?;
-    Ok(Log { groups, segments, end, epoch: replay.epoch, spares })
+    let last_write = content.get(replay.last_write_start as usize..end as usize).unwrap_or_default().to_vec();
+    Ok(Log { groups, segments, end, epoch: replay.epoch, spares, disowned: disowned.to_vec(), last_write })
 }
 
 /// A log without a piece at one end looks whole. Pieces in the middle are missed later.
@@ -175,6 +193,7 @@ impl Replay {
     /// Applies the segment's records and returns where they end.
     fn segment(&mut self, segment: &Arc<Segment>, content: &[u8], end: Option<u64>) -> Result<u64, WalError> {
         let mut offset = DATA_START;
+        self.last_write_start = 0;
         loop {
             if end.is_some_and(|end| offset >= end) {
                 return Ok(offset);
@@ -185,6 +204,7 @@ impl Replay {
                 break;
             };
             let len = record.len as u64;
+            self.last_write_start = record.batch_start;
             self.apply(segment, offset as u32, record)?;
             offset += len;
         }

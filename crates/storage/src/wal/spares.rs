@@ -11,7 +11,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 
 use super::segment::io_error;
-use super::{Shared, WalError};
+use super::{Shared, WalConfig, WalError};
 use crate::disk::{Disk, OpenMode};
 
 const PREFIX: &str = "spare-";
@@ -59,10 +59,13 @@ impl Spares {
         }
     }
 
-    /// Takes over a file that an earlier process left, if it is a whole one.
-    pub(super) fn adopt(&self, disk: &dyn Disk, name: String, len: u64) -> Result<(), WalError> {
-        let found = disk.open(&name, OpenMode::Existing).and_then(|file| file.len());
-        if found.map_err(|error| io_error("open", &name, &error))? == len {
+    /// Takes over a file that an earlier process left, if it is a whole one. That may have ended before its last sync.
+    pub(super) fn adopt(&self, disk: &dyn Disk, name: String, config: &WalConfig) -> Result<(), WalError> {
+        let file = disk.open(&name, OpenMode::Existing).map_err(|error| io_error("open", &name, &error))?;
+        if file.len().map_err(|error| io_error("length", &name, &error))? == config.segment_bytes {
+            if config.sync {
+                file.sync_data().map_err(|error| io_error("sync", &name, &error))?;
+            }
             self.put_all([name]);
         } else {
             self.numbers.fetch_max(spare_number(&name).unwrap_or(0), Ordering::Relaxed);

@@ -79,7 +79,7 @@ impl Writer {
         let epoch = log.epoch + 1;
         let mut closed = log.segments;
         for spare in log.spares {
-            shared.spares.adopt(&*disk, spare, config.segment_bytes)?;
+            shared.spares.adopt(&*disk, spare, &config)?;
         }
         let head = match closed.pop_back() {
             Some(head) => head,

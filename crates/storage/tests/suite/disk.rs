@@ -127,6 +127,24 @@ fn a_file_whose_removal_is_lost_is_there_again() {
 }
 
 #[test]
+fn what_is_written_again_after_a_failed_sync_stays() {
+    for seed in 0..20 {
+        let (disk, mut random) = (MemoryDisk::new(), Random::new(seed));
+        let file = disk.open("a", OpenMode::CreateNew).unwrap();
+        disk.sync_dir().unwrap();
+        file.write_at(4, &[1; 8]).unwrap();
+        disk.fail_sync(1);
+        assert!(file.sync_data().is_err());
+        file.write_at(0, &[2; 6]).unwrap();
+        file.write_at(10, &[3; 6]).unwrap();
+        file.sync_data().unwrap();
+        disk.power_cut(&mut || random.next());
+        let bytes = content(&disk, "a");
+        assert_eq!((&bytes[..6], &bytes[10..]), (&[2; 6][..], &[3; 6][..]));
+    }
+}
+
+#[test]
 fn faults_are_injected() {
     let disk = MemoryDisk::new();
     let file = disk.open("a", OpenMode::CreateNew).unwrap();

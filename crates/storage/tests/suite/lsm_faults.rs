@@ -8,6 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use storage::{Batch, Disk, DiskReserve, Kv, KvError, LsmConfig, LsmKv, MemoryDisk, Op, OpenMode, Scan};
 
+use crate::ends::End;
 use crate::engines::PREFIXES;
 use crate::random::Random;
 
@@ -110,6 +111,26 @@ fn no_power_cut_loses_a_checkpoint_or_half_a_batch() {
             disk.power_cut(&mut || random.next());
             let kv = LsmKv::open(Arc::new(disk.clone()), CONFIG).unwrap();
             assert!(possible.0.contains(&content(&kv)), "seed {seed}, cut {cut}");
+        }
+    }
+}
+
+#[test]
+fn what_a_start_finds_in_the_page_cache_survives_a_power_cut() {
+    let (undisturbed, mut random) = (MemoryDisk::new(), Random::new(0));
+    live(&undisturbed, &mut Random::new(1), &mut Possible(vec![State::new()])).unwrap();
+    for end in End::all(&undisturbed) {
+        let (disk, mut possible) = (MemoryDisk::new(), Possible(vec![State::new()]));
+        end.comes_to(&disk);
+        drop(live(&disk, &mut Random::new(1), &mut possible));
+        for again in (0..8).map(End::Killed).chain((1..8).map(End::SyncFails)) {
+            let (disk, mut possible) = (disk.copy(), Possible(possible.0.clone()));
+            again.comes_to(&disk);
+            let outcome = live(&disk, &mut random, &mut possible);
+            assert!(matches!(outcome, Err(KvError::Engine(_))), "{end:?}, {again:?}: {outcome:?}");
+            disk.power_cut(&mut || random.next());
+            let kv = LsmKv::open(Arc::new(disk), CONFIG).unwrap_or_else(|error| panic!("{end:?}, {again:?}: {error}"));
+            assert!(possible.0.contains(&content(&kv)), "{end:?}, {again:?}");
         }
     }
 }

@@ -4,6 +4,7 @@
 #![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
 mod disk;
+mod ends;
 mod engines;
 mod kv_conformance;
 mod kv_model;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use storage::{MemoryDisk, Wal, WalError};
 
+use crate::ends::End;
 use crate::random::Random;
 use crate::wal_model::{Model, Run, run, small_config};
 
@@ -94,6 +95,35 @@ fn a_crash_without_power_cut_loses_nothing_that_was_written() {
         let survived = recovered(&disk, &first, "first life");
         let second = run(&disk, &survived, &mut Random::new(seed + 1000), 60);
         recovered(&disk, &second, "second life");
+    }
+}
+
+#[test]
+fn what_a_start_finds_in_the_page_cache_survives_a_power_cut() {
+    let live = |disk: &MemoryDisk, seed| run(disk, &Model::default(), &mut Random::new(seed), 100);
+    for seed in 0..4 {
+        let (undisturbed, mut random) = (MemoryDisk::new(), Random::new(seed));
+        live(&undisturbed, seed);
+        for end in End::all(&undisturbed) {
+            let (disk, context) = (MemoryDisk::new(), format!("seed {seed}, {end:?}"));
+            end.comes_to(&disk);
+            let first = live(&disk, seed);
+
+            for again in (0..6).map(End::Killed).chain((1..6).map(End::SyncFails)) {
+                let disk = disk.copy();
+                again.comes_to(&disk);
+                drop(Wal::open(Arc::new(disk.clone()), small_config()));
+                disk.power_cut(&mut || random.next());
+                recovered(&disk, &first, &format!("{context}, and {again:?} within the start"));
+            }
+
+            End::NEVER.comes_to(&disk);
+            let (found, calls) = (recovered(&disk, &first, &context), random.below(10));
+            let second = run(&disk, &found, &mut random, calls as usize);
+            assert_eq!(second.failures, []);
+            disk.power_cut(&mut || random.next());
+            recovered(&disk, &second, &format!("{context}, second life"));
+        }
     }
 }
 

@@ -5,10 +5,11 @@
 
 use std::io;
 
-use crate::disk::{Disk, OpenMode};
+use crate::disk::{Disk, DiskFile, OpenMode};
 
 const MAGIC: &[u8; 8] = b"PRPTLSM1";
 const PREFIX: &str = "manifest-";
+const FIRST: u64 = 1;
 
 pub(super) struct Manifest {
     number: u64,
@@ -29,12 +30,19 @@ impl Manifest {
         let mut numbers: Vec<u64> = names.iter().filter_map(|name| number_of(name)).collect();
         numbers.sort_unstable_by(|a, b| b.cmp(a));
         for &number in &numbers {
-            if let Some(files) = read_one(disk, number)? {
+            let file = disk.open(&name(number), OpenMode::Existing)?;
+            let mut bytes = vec![0; usize::try_from(file.len()?).map_err(io::Error::other)?];
+            file.read_at(0, &mut bytes)?;
+            if let Some(files) = decode(&bytes) {
+                // Only that its predecessor is gone shows that the device has it. In place: the disk may be full.
+                if number == FIRST || numbers.iter().any(|&other| other < number) {
+                    write_durably(disk, &*file, &bytes)?;
+                }
                 numbers.iter().filter(|&&other| other != number).try_for_each(|&other| disk.remove(&name(other)))?;
                 return Ok((Self { number }, Some(files)));
             }
         }
-        Ok((Self { number: numbers.first().copied().unwrap_or(0) }, None))
+        Ok((Self { number: numbers.first().copied().unwrap_or(FIRST - 1) }, None))
     }
 
     /// Durable when it returns, together with the names of the files.
@@ -46,10 +54,7 @@ impl Manifest {
         // What it names has to be there before it is.
         disk.sync_dir()?;
         let number = self.number + 1;
-        let file = disk.open(&name(number), OpenMode::CreateNew)?;
-        file.write_at(0, &bytes)?;
-        file.sync_data()?;
-        disk.sync_dir()?;
+        write_durably(disk, &*disk.open(&name(number), OpenMode::CreateNew)?, &bytes)?;
         let before = std::mem::replace(&mut self.number, number);
         match disk.remove(&name(before)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -58,11 +63,10 @@ impl Manifest {
     }
 }
 
-fn read_one(disk: &dyn Disk, number: u64) -> io::Result<Option<Vec<u64>>> {
-    let file = disk.open(&name(number), OpenMode::Existing)?;
-    let mut bytes = vec![0; usize::try_from(file.len()?).map_err(io::Error::other)?];
-    file.read_at(0, &mut bytes)?;
-    Ok(decode(&bytes))
+fn write_durably(disk: &dyn Disk, file: &dyn DiskFile, bytes: &[u8]) -> io::Result<()> {
+    file.write_at(0, bytes)?;
+    file.sync_data()?;
+    disk.sync_dir()
 }
 
 fn decode(bytes: &[u8]) -> Option<Vec<u64>> {
