@@ -14,6 +14,8 @@ const PAUSE: Duration = Duration::from_millis(25);
 pub(super) const LEAD_MIN: u64 = 2;
 
 pub(super) fn pause() {
+    #[cfg(test)]
+    tests::PAUSES.set(tests::PAUSES.get() + 1);
     thread::sleep(PAUSE);
 }
 

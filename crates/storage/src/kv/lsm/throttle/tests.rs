@@ -1,5 +1,6 @@
 //! What others do during a pause is done in its place, so that no test waits.
 
+use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread;
@@ -7,7 +8,7 @@ use std::thread;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Size, Throttle};
-use crate::{Batch, DiskReserve, Kv, LsmConfig, LsmKv, MemoryDisk};
+use crate::{Batch, DiskReserve, Kv, LsmConfig, LsmKv, MemoryDisk, Urgency};
 
 /// A merge looks up at each eighth of these.
 const ROW_BYTES: u64 = 128 << 10;
@@ -15,6 +16,11 @@ const MIB: u64 = 1 << 20;
 const RESERVE_BYTES: u64 = 1024 * MIB;
 /// Of the merge that is due, and so many times it looks up.
 const MERGED_MIB: u64 = 32;
+
+thread_local! {
+    /// Those that were really slept.
+    pub(super) static PAUSES: Cell<u64> = const { Cell::new(0) };
+}
 
 struct Store {
     kv: LsmKv,
@@ -82,6 +88,21 @@ fn a_flush_at_leisure_pauses_while_it_is_well_ahead_of_new_rows() {
         let pauses = pauses_of_flush(&store, |pause| store.write(if pause == 1 { written_mib * MIB } else { 0 }));
         assert_eq!(pauses, expected, "{written_mib} MiB");
     }
+}
+
+#[test]
+fn a_store_with_threads_sleeps_those_pauses_if_nobody_awaits_the_checkpoint() {
+    let pauses = |(has_thread, urgency)| {
+        let (disk, config) = (MemoryDisk::new(), LsmConfig { has_thread, ..LsmConfig::default() });
+        let store = Store { kv: LsmKv::open(Arc::new(disk.clone()), config).unwrap(), disk };
+        store.write(2 * MIB);
+        store.kv.checkpoint_with(urgency).unwrap();
+        PAUSES.take()
+    };
+    assert_eq!(
+        [(true, Urgency::Leisurely), (true, Urgency::Awaited), (false, Urgency::Leisurely)].map(pauses),
+        [2, 0, 0]
+    );
 }
 
 #[test]
