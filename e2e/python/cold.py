@@ -56,13 +56,13 @@ class Store:
 
 
 @contextlib.contextmanager
-def dropping(data: str) -> Iterator[None]:
+def dropping(data: str, files: str = "state/*.sst") -> Iterator[None]:
     over = threading.Event()
 
     def drop() -> None:
         while not over.is_set():
-            for path in pathlib.Path(data, "state").glob("*.sst"):
-                # Files are merged meanwhile.
+            for path in pathlib.Path(data).glob(files):
+                # Files come and go meanwhile.
                 with contextlib.suppress(FileNotFoundError), open(path, "rb") as file:
                     os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
             over.wait(DROP_SECONDS)

@@ -30,6 +30,8 @@ const SPARES_MAX: usize = cleaning::SLACK_SEGMENTS as usize + 2;
 const TAIL_RECORDS_MAX: usize = 1 << 16;
 /// How much is moved between two batches of new records.
 const CLEAN_BYTES: usize = 1 << 20;
+/// The block of common file systems.
+const PAGE_BYTES: u64 = 4096;
 
 pub(super) struct Writer {
     pub(super) shared: Arc<Shared>,
@@ -163,7 +165,8 @@ impl Writer {
         self.backlog = submissions;
         let batch = self.encode();
         debug_assert!(self.backlog.is_empty(), "there is room for all");
-        self.conclude(self.write().and_then(|()| self.sync()), batch).map_continue(|()| true)
+        let result = self.write().and_then(|()| self.sync());
+        self.conclude(result, batch).map_continue(|()| true)
     }
 
     /// As much of the backlog as fits.
@@ -189,11 +192,19 @@ impl Writer {
         batch
     }
 
-    pub(super) fn write(&self) -> Result<(), WalError> {
-        if self.buffer.is_empty() {
+    /// A page that it is the first to reach is filled up with zeros. The page cache may have dropped the file while it was a
+    /// spare, and would keep the commit waiting while it reads the rest of that page from the device.
+    pub(super) fn write(&mut self) -> Result<(), WalError> {
+        let len = self.buffer.len();
+        if len == 0 {
             return Ok(());
         }
+        let page_end = (self.end + len as u64).next_multiple_of(PAGE_BYTES);
+        if page_end - PAGE_BYTES >= self.end {
+            self.buffer.resize(len.max(page_end.min(self.head.len).saturating_sub(self.end) as usize), 0);
+        }
         let written = self.head.file.write_at(self.end, &self.buffer);
+        self.buffer.truncate(len);
         written.map_err(|error| io_error("write", &self.head.name, &error))
     }
 

@@ -155,8 +155,9 @@ pub(crate) struct Run {
     pub(crate) moved_bytes: u64,
 }
 
+/// A segment has a page in which what a recycled one held stays behind the end, and half a page in which zeros follow it.
 pub(crate) fn small_config() -> WalConfig {
-    WalConfig { segment_bytes: 4096, batch_bytes_max: 2048, tail_bytes_max: 1500, sync: true }
+    WalConfig { segment_bytes: 6144, batch_bytes_max: 2048, tail_bytes_max: 1500, sync: true }
 }
 
 /// Opens the log and makes `calls` random calls, in bursts, with the writer running. Every

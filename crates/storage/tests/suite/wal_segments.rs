@@ -233,6 +233,30 @@ fn moving_ends_whatever_the_records_are_like() {
     assert!(moved.filter(|bytes| *bytes > 0).count() > 10, "too little was moved to tell");
 }
 
+/// Else the rest would have to be read from the device, where the page cache has dropped it.
+#[test]
+fn a_write_fills_the_pages_that_it_is_the_first_to_reach() {
+    const PAGE: usize = 4096;
+    const LEN: usize = 12 * PAGE + 1024;
+    let config = WalConfig { segment_bytes: LEN as u64, ..config() };
+    let bench = Bench::new(&config);
+    let file = bench.disk.open("0000000000000001.wal", OpenMode::Existing).unwrap();
+    file.write_at(512, &vec![0xff; LEN - 512]).unwrap();
+    let mut ends = Vec::new();
+    let disk = with_writer(bench, async |bench| {
+        for (index, len) in (1..).zip([100, 3396, 100, 100, 9000, 36_000]) {
+            bench.wal.group(1).append(entries(index..index + 1, len), bench.done());
+            settled(bench).await;
+            let (end, mut bytes) = (bench.wal.position().offset as usize, vec![0; LEN + 1]);
+            assert_eq!(file.read_at(0, &mut bytes).unwrap(), LEN);
+            ends.push((end, end + bytes[end..LEN].iter().take_while(|byte| **byte == 0).count()));
+        }
+    });
+    let expected = [(656, 656), (PAGE, PAGE), (4240, 2 * PAGE), (4384, 2 * PAGE), (13_432, 4 * PAGE), (49_480, LEN)];
+    assert_eq!(ends, expected, "of the records, and of the zeros behind them");
+    assert_eq!(Bench::open(disk, &config).wal.group(1).bounds(), Some((1, 6)));
+}
+
 /// On a disk whose syncs take a millisecond, of a clock that is paused.
 async fn comes_to_rest(bench: &Bench) {
     tokio::time::sleep(Duration::from_secs(2)).await;
