@@ -70,7 +70,8 @@ fn a_rolling_restart_under_load_fails_no_operation() {
 
     let addresses = nodes.iter().map(|node| node.grpc.as_str()).collect::<Vec<_>>().join(",");
     let load = ["bench", "--address", &addresses, "-c", "6", "--retries", "1", "--duration", "1h", "--json"];
-    let mut load = Process::spawn(&load);
+    // What is done during a warm-up is not counted, and all may be over by its end.
+    let mut load = Process::spawn(&[&load[..], &["--warmup", "0s"]].concat());
     for (node, process) in nodes.iter().zip(&mut processes) {
         wait_until_well(&nodes, entries(&nodes[0]) + 50);
         process.signal("TERM");
