@@ -7,25 +7,20 @@ The disk under `TMPDIR` counts for more than anything else.
 """
 
 import contextlib
-import pathlib
 from functools import partial
 
 from cold import dropping
 from loads import OF_GOALS, WINDOW, bench, new_nodes
+from processes import io_count
 from turns import FIGURES, command_line, take_turns, tell
 
 ROWS = {name: load for name, (nodes, load) in OF_GOALS.items() if nodes == 1}
 
 
-def read_bytes(pid: int) -> int:
-    """From the device."""
-    return int(dict(line.split(": ") for line in pathlib.Path(f"/proc/{pid}/io").read_text().splitlines())["read_bytes"])
-
-
 def run(binary: str, load: list[str], server: str, is_cold: bool) -> dict:
     with new_nodes(server, 1) as node, dropping(node.data, "wal/*") if is_cold else contextlib.nullcontext():
         report = bench(binary, node, [*load, "--verify-max", "0", *WINDOW])
-        return {**report, "read": read_bytes(node.pids[0])}
+        return {**report, "read": io_count(node.pids[0], "read_bytes")}
 
 
 def main() -> None:

@@ -43,9 +43,13 @@ def peak_bytes(pid: int) -> int:
     return status_bytes(pid, "VmHWM")
 
 
+def io_count(pid: int, name: str) -> int:
+    return int(dict(line.split(":") for line in pathlib.Path(f"/proc/{pid}/io").read_text().splitlines())[name])
+
+
 def reads(pid: int) -> int:
     """Calls of `read` and its like, whether the page cache answers them or the device. Not those of `recv`."""
-    return int(dict(line.split(":") for line in pathlib.Path(f"/proc/{pid}/io").read_text().splitlines())["syscr"])
+    return io_count(pid, "syscr")
 
 
 def written_bytes(path: str) -> int:
