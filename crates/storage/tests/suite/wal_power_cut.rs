@@ -87,11 +87,10 @@ fn reopen_quietly(disk: &MemoryDisk, run: &Run, context: &str) -> Model {
 }
 
 #[test]
-fn a_crash_without_power_cut_loses_nothing_that_was_written() {
+fn a_start_after_an_orderly_end_finds_all_that_was_written() {
     for seed in 0..20 {
         let disk = MemoryDisk::new();
         let first = run(&disk, &Model::default(), &mut Random::new(seed), 60);
-        // The process dies: no shutdown, unsynced writes survive in the page cache.
         let survived = recovered(&disk, &first, "first life");
         let second = run(&disk, &survived, &mut Random::new(seed + 1000), 60);
         recovered(&disk, &second, "second life");
