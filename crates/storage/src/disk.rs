@@ -10,7 +10,7 @@ mod memory;
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -92,13 +92,28 @@ impl RealDisk {
             }
             Err(TryLockError::Error(error)) => return Err(error),
         }
-        if let Some(parent) = path.parent().filter(|parent| !parent.as_os_str().is_empty()) {
-            File::open(parent)?.sync_all()?;
-        }
+        directories_above(path)?.iter().try_for_each(File::sync_all)?;
         // No wait is a number, too.
         drop(metrics::STORE_COLD_READ_SECONDS.meter([]));
         Ok(Self { root: path.to_owned(), misses: Arc::default(), _lock: lock })
     }
+}
+
+/// Those whose names lead to it within its file system. Any of them may be new: the start that made it may have ended
+/// before its sync.
+fn directories_above(path: &Path) -> io::Result<Vec<File>> {
+    let path = path.canonicalize()?;
+    let (device, mut above) = (path.metadata()?.dev(), Vec::new());
+    for directory in path.ancestors().skip(1) {
+        match File::open(directory) {
+            Ok(directory) if directory.metadata()?.dev() == device => above.push(directory),
+            // Not ours, like the homes of all users. The first has to be.
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied && !above.is_empty() => break,
+            Err(error) => return Err(error),
+            Ok(_) => break,
+        }
+    }
+    Ok(above)
 }
 
 impl Disk for RealDisk {
@@ -201,5 +216,23 @@ impl DiskFile for RealFile {
             at += chunk;
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_way_to_a_directory_is_that_behind_its_links_and_up_to_the_top_of_its_file_system() {
+        let top = tempfile::tempdir().unwrap();
+        let (real, link) = (top.path().join("a/data/wal"), top.path().join("link"));
+        fs::create_dir_all(&real).unwrap();
+        std::os::unix::fs::symlink(&real, &link).unwrap();
+        let above: Vec<_> = directories_above(&link).unwrap().iter().map(|one| one.metadata().unwrap().ino()).collect();
+        let expected = ["a/data", "a", ""].map(|name| top.path().join(name).metadata().unwrap().ino());
+        assert_eq!(above[..3], expected);
+        // The top of one.
+        assert!(directories_above(Path::new("/dev")).unwrap().is_empty());
     }
 }
