@@ -26,6 +26,8 @@ pub enum Mishap {
     HollowEntry,
     /// The log takes a sync for that of a crowd whose commits queue, and leaves gaps.
     SeemingCrowd,
+    /// A shard takes the workers for lagging, and lets a start linger.
+    SeemingLag,
 }
 
 impl Mishap {
@@ -34,10 +36,17 @@ impl Mishap {
         DRAWN.store(seed | 1, Ordering::Relaxed);
     }
 
+    /// For who has work to find out whether one could strike.
+    #[inline]
+    #[must_use]
+    pub fn are_loose() -> bool {
+        cfg!(debug_assertions) && DRAWN.load(Ordering::Relaxed) != 0
+    }
+
     #[inline]
     #[must_use]
     pub fn strikes(self) -> bool {
-        cfg!(debug_assertions) && DRAWN.load(Ordering::Relaxed) != 0 && self.draw().is_multiple_of(self.one_of())
+        Self::are_loose() && self.draw().is_multiple_of(self.one_of())
     }
 
     /// One of so many chances is taken.
@@ -47,7 +56,7 @@ impl Mishap {
             // Its gaps go on for many syncs.
             Self::SeemingCrowd => 128,
             // There are few.
-            Self::AnswerLost | Self::TaskKept => 6,
+            Self::AnswerLost | Self::TaskKept | Self::SeemingLag => 6,
             Self::DeposedWithGap => 3,
         }
     }
@@ -55,7 +64,7 @@ impl Mishap {
     /// How long one that has struck goes on: a moment, most of the time.
     #[must_use]
     pub fn lasts(self) -> Duration {
-        let drawn = if cfg!(debug_assertions) && DRAWN.load(Ordering::Relaxed) != 0 { self.draw() } else { 0 };
+        let drawn = if Self::are_loose() { self.draw() } else { 0 };
         if drawn.is_multiple_of(4) { Duration::from_millis((drawn >> 2) % LASTS_MAX_MILLIS) } else { Duration::ZERO }
     }
 

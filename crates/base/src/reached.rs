@@ -99,6 +99,10 @@ moments! {
     ApplyPutOff,
     /// The log left a gap between two syncs.
     SyncPutOff,
+    /// A leader lost its term while starts lingered.
+    TermEndedLingering,
+    /// A node stopped because a sync of its state had failed.
+    StateSyncFailed,
 }
 
 impl Reached {

@@ -23,6 +23,8 @@ const ROSTER_KEY: [u8; 3] = [0xF1, 0x00, 3];
 const WRITTEN_LAST_BYTES: u64 = 16 << 10;
 /// Places in which a disk may decay.
 const DECAY_ATTEMPTS: u32 = 8;
+/// Of a checkpoint and a merge: a file, a manifest and the directory for each.
+const STATE_SYNCS: u64 = 6;
 
 /// Clones are the same machine.
 #[derive(Clone)]
@@ -124,6 +126,7 @@ impl Machines {
                 self.all[node].decay(&mut || self.rng.next_u64());
             }
             Fault::FailSync(node) => self.all[node].disk.fail_sync(1),
+            Fault::FailStateSync(node) => self.all[node].state.fail_sync(self.rng.random_range(1..=STATE_SYNCS)),
             Fault::FillDisk(node) => {
                 let disk = &self.all[node].disk;
                 disk.set_capacity(Some(disk.used() + self.rng.next_u64() % (RESERVE_BYTES * 3 / 2)));

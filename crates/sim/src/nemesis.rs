@@ -26,6 +26,8 @@ pub(crate) enum Kind {
     /// The same, but it is started again while its machine goes on, as by a supervisor. After `then` more its power is cut
     /// for a moment.
     FailSyncAndRestart,
+    /// As the last, with one of the next syncs of the state, if that is in files.
+    FailStateSync,
     /// Somebody else takes most of the room on the disk: the node refuses what is new, and stops by
     /// itself should the log find none. After `then` more its power is cut for a moment.
     FillDisk,
@@ -86,6 +88,7 @@ pub(crate) enum Fault {
     /// The process starts on what its disk still holds; first it is killed if it still runs.
     Start(usize),
     FailSync(usize),
+    FailStateSync(usize),
     FillDisk(usize),
     FreeDisk(usize),
     /// Nanoseconds; `None`: as the machine was bought.
@@ -144,6 +147,8 @@ impl Kind {
             Self::PowerCut | Self::Kill | Self::Decay => (20..4_000, 0..1),
             Self::Drain => (200..4_000, 0..1),
             Self::FailSync | Self::FailSyncAndRestart => (100..3_000, 20..4_000),
+            // Long enough for a checkpoint, most of the time.
+            Self::FailStateSync => (1_000..5_000, 20..4_000),
             Self::FillDisk => (100..3_000, 100..3_000),
             Self::SlowDisk => (500..6_000, 10..300),
             // Longer than a leader's lease, most of the time.
@@ -166,6 +171,7 @@ impl Kind {
                 | Self::Drain
                 | Self::FailSync
                 | Self::FailSyncAndRestart
+                | Self::FailStateSync
                 | Self::FillDisk
                 | Self::Usurp
                 | Self::LoseDisk
@@ -183,10 +189,11 @@ impl Trouble {
 
     /// When the node is up again.
     fn over_at(&self) -> Duration {
-        let then = if matches!(self.kind, Kind::FailSync | Kind::FailSyncAndRestart | Kind::FillDisk | Kind::LoseDisk) {
-            self.then
-        } else {
-            Duration::ZERO
+        let then = match self.kind {
+            Kind::FailSync | Kind::FailSyncAndRestart | Kind::FailStateSync | Kind::FillDisk | Kind::LoseDisk => {
+                self.then
+            }
+            _ => Duration::ZERO,
         };
         self.at + self.lasts + then + MOMENT
     }
@@ -202,6 +209,7 @@ impl Trouble {
         let Self { at, kind, node, other, lasts, then } = *self;
         let healed_at = (at + lasts).min(CHAOS);
         let linked = |fault| vec![(at, fault), (healed_at, Fault::Heal)];
+        let restart = [Fault::Kill(node), Fault::Start(node)];
         let strikes = match kind {
             Kind::PowerCut => vec![(at, Fault::PowerCut(node)), (at + lasts, Fault::Start(node))],
             Kind::Decay => {
@@ -214,9 +222,8 @@ impl Trouble {
                 (at + lasts, Fault::PowerCut(node)),
                 (at + lasts + then, Fault::Start(node)),
             ],
-            Kind::FailSyncAndRestart => {
-                self.before_power_cut(Fault::FailSync(node), &[Fault::Kill(node), Fault::Start(node)])
-            }
+            Kind::FailSyncAndRestart => self.before_power_cut(Fault::FailSync(node), &restart),
+            Kind::FailStateSync => self.before_power_cut(Fault::FailStateSync(node), &restart),
             Kind::FillDisk => self.before_power_cut(Fault::FillDisk(node), &[Fault::FreeDisk(node)]),
             Kind::SlowDisk => {
                 vec![(at, Fault::SyncLatency(node, Some(then))), (healed_at, Fault::SyncLatency(node, None))]

@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::{NodeId, Planted, SeededEntropy};
+use base::{NodeId, Planted, Reached, SeededEntropy};
 use cluster::{Join, Member, Replication};
 use consensus::{Group, Role};
 use futures_util::StreamExt as _;
@@ -12,7 +12,7 @@ use futures_util::stream::FuturesUnordered;
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use server::assembly::{self, Failed, Options, Running, Seams, Writer};
-use storage::{PairError, WalConfig, WalError};
+use storage::{KvError, MemoryDisk, PairError, WalConfig, WalError};
 use tokio_util::sync::CancellationToken;
 
 use crate::machine::Machine;
@@ -61,19 +61,9 @@ impl Life {
         let life = u64::try_from(begun).unwrap_or(0);
         let options = options(seed, index, life, moves).await;
         let entropy = SeededEntropy::new(seed ^ ((index as u64 + 1) << 48) ^ life);
-        let seams = Seams {
-            net: Arc::new(SimNet),
-            clock: Arc::new(machine.clock.clone()),
-            entropy: Arc::new(entropy),
-            volumes: vec![Arc::new(machine.disk.clone())],
-            disk: Arc::new(machine.disk.clone()),
-            kv: state::slow(machine.state.open()?, seed, index),
-            wal: wal_config(),
-            writer: Writer::Task,
-            archives: Default::default(),
-        };
         let listener = base::Net::listen(&SimNet, &format!("0.0.0.0:{GRPC_PORT}")).await?;
-        let running = match assembly::start(options, seams).await {
+        let started = async { assembly::start(options, seams(&machine, entropy, seed, index)?).await };
+        let running = match started.await {
             Ok(running) => running,
             Err(error) if matches!(error.downcast_ref(), Some(cluster::NodeError::Refused(_))) => {
                 record.trace(&format!("{} ends: {error:#}", node_name(index)));
@@ -90,8 +80,11 @@ impl Life {
                 record.leave(index);
                 return Ok(());
             }
-            // The failed sync struck at the start.
-            Err(error) if matches!(error.downcast_ref(), Some(PairError::Wal(WalError::Io { .. }))) => {
+            // The trouble of a disk struck at the start.
+            Err(error)
+                if matches!(error.downcast_ref(), Some(PairError::Wal(WalError::Io { .. })))
+                    || format!("{error:#}").contains(MemoryDisk::FAILED_SYNC) =>
+            {
                 record.trace(&format!("{} stops: {error:#}", node_name(index)));
                 return Ok(());
             }
@@ -106,6 +99,8 @@ impl Life {
                 record.trace(&format!("{} stops: {reason}", node_name(index)));
                 if matches!(reason, Failed::Refused(_)) {
                     record.leave(index);
+                } else if machine.state.has_failed() {
+                    Reached::StateSyncFailed.note();
                 }
                 return Ok(());
             }
@@ -119,6 +114,20 @@ impl Life {
         }
         Err(format!("{} ended by itself", node_name(index)).into())
     }
+}
+
+fn seams(machine: &Machine, entropy: SeededEntropy, seed: u64, index: usize) -> Result<Seams, KvError> {
+    Ok(Seams {
+        net: Arc::new(SimNet),
+        clock: Arc::new(machine.clock.clone()),
+        entropy: Arc::new(entropy),
+        volumes: vec![Arc::new(machine.disk.clone())],
+        disk: Arc::new(machine.disk.clone()),
+        kv: state::slow(machine.state.open()?, seed, index),
+        wal: wal_config(),
+        writer: Writer::Task,
+        archives: Default::default(),
+    })
 }
 
 async fn options(seed: u64, index: usize, life: u64, moves: Option<Moves>) -> Options {

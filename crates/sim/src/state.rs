@@ -62,6 +62,18 @@ impl State {
         }
     }
 
+    /// 1 is the next. The engine in memory has none.
+    pub(crate) fn fail_sync(&self, nth: u64) {
+        if let Self::Files(disk, _) = self {
+            disk.fail_sync(nth);
+        }
+    }
+
+    pub(crate) fn has_failed(&self) -> bool {
+        let Self::Files(_, opened) = self else { return false };
+        opened.lock().unwrap_or_else(PoisonError::into_inner).as_ref().is_some_and(|kv| kv.check().is_err())
+    }
+
     pub(crate) fn wipe(&self) {
         match self {
             Self::Memory(kv) => kv.wipe(),

@@ -697,6 +697,9 @@ impl Leader {
 
     /// Nothing of this term is worth anything now.
     fn fail(mut self, mut inputs: mpsc::Receiver<Input>, mut pulled: Vec<Input>) {
+        if self.linger.until().is_some() {
+            Reached::TermEndedLingering.note();
+        }
         self.end_lingering(&mut pulled);
         // What was not proposed, or was surely not appended, did not happen.
         let not_leader = Error::NotLeader { hint: None };

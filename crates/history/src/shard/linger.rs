@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use api::internal::TaskRef;
-use base::{PriorityLevel, placement_hash};
+use base::{Mishap, PriorityLevel, placement_hash};
 use temporalio_protos::temporal::api::taskqueue::v1::TaskQueue;
 use temporalio_protos::temporal::api::workflowservice::v1::StartWorkflowExecutionRequest;
 use tokio::time::Instant;
@@ -129,10 +129,14 @@ impl<T> Linger<T> {
         {
             return Some(start);
         }
+        self.hold(start, time, now);
+        None
+    }
+
+    fn hold(&mut self, start: T, time: Duration, now: Instant) {
         self.starts.push(start);
         let until = if self.starts.len() < STARTS_ENOUGH { now + time } else { now };
         self.until = Some(self.until.map_or(until, |earlier| earlier.min(until)));
-        None
     }
 
     /// When those that linger are due.
@@ -157,6 +161,10 @@ impl Leader {
     }
 
     pub(super) fn unless_it_lingers(&mut self, input: Input) -> Option<Input> {
+        if Mishap::are_loose() && input.ask.queue_of_start().is_some() && Mishap::SeemingLag.strikes() {
+            self.linger.hold(input, TIME_MAX, Instant::now());
+            return None;
+        }
         if self.linger.knows_no_lag() {
             return Some(input);
         }

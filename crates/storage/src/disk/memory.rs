@@ -104,6 +104,9 @@ enum DirectoryWrite {
 }
 
 impl MemoryDisk {
+    /// The text of the error that [`MemoryDisk::fail_sync`] causes.
+    pub const FAILED_SYNC: &str = "injected sync failure";
+
     #[must_use]
     pub fn new() -> Self {
         Self::default()
@@ -473,7 +476,7 @@ impl Inner {
         if self.faults.sync_fails_in > 0 {
             self.faults.sync_fails_in -= 1;
             if self.faults.sync_fails_in == 0 {
-                return Err(io::Error::other("injected sync failure"));
+                return Err(io::Error::other(MemoryDisk::FAILED_SYNC));
             }
         }
         Ok(!self.faults.sync_skipped)
