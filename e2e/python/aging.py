@@ -10,6 +10,7 @@ open     ten million workflows wait, and the node is killed; needs 15 GB of disk
 How the first two went is drawn to `soak.svg` and `soak64.svg` in the current directory. What reaches the device is counted for all who write to it.
 """
 
+import contextlib
 import json
 import os
 import signal
@@ -18,6 +19,7 @@ import sys
 import tempfile
 import time
 import urllib.request
+from collections.abc import Iterator
 from functools import partial
 from statistics import median
 
@@ -27,6 +29,7 @@ from servers import DevServer, free_port
 from turns import OF_SHORT_TURNS, compare, tell
 
 WORK = ["-c", "400", "--verify-max", "0"]
+WORK_IN_SHORT_TURNS = [*WORK, "--warmup", "4s", "--duration", f"{2 * SECONDS}s"]
 # As long as the names that `bench` makes up.
 NAME = ["--name", "bench-0a1b2c3d"]
 # What a new node is given where it needs something to work on.
@@ -87,27 +90,36 @@ class Full(DevServer):
     def beside_new(self, title: str, load: list[str], *of_new: list[str]) -> None:
         compare(self.pairs, title, partial(self.bench, load), "new", partial(self.stopped_for_new, *(of_new or [load])))
 
-    def stopped_for_new(self, *loads: list[str]) -> dict:
+    @contextlib.contextmanager
+    def stopped(self) -> Iterator[None]:
         """Else it would end its merges meanwhile, which would cost it nothing and slow the other down."""
         self.process.send_signal(signal.SIGSTOP)
         try:
-            return on_new_node(self.binary, *loads, options=self.options_of_new)
+            yield
         finally:
             self.process.send_signal(signal.SIGCONT)
+
+    def stopped_for_new(self, *loads: list[str]) -> dict:
+        with self.stopped():
+            return on_new_node(self.binary, *loads, options=self.options_of_new)
 
     def work_beside_new(self, title: str) -> None:
         """Long turns show latencies; only short ones tell a tenth of the CPU from the noise of a shared machine."""
         self.beside_new(title, [*WORK, *WINDOW])
-        self.in_short_turns_with_new(title, [*WORK, "--warmup", "4s", "--duration", f"{2 * SECONDS}s"])
+        self.in_short_turns_with_new(title, WORK_IN_SHORT_TURNS)
 
     def in_short_turns_with_new(self, title: str, load: list[str], *filling_of_new: list[str]) -> None:
-        runs = []
-        for _ in range(self.pairs):
-            with new_node(self.binary, *self.options_of_new) as new:
-                for filling in filling_of_new:
-                    bench(self.binary, new, filling)
-                runs.append(in_short_turns(self.binary, (self, new), load))
+        runs = [self.pair_in_short_turns(load, *filling_of_new) for _ in range(self.pairs)]
         tell(runs, f"{title}, in short turns", "new", OF_SHORT_TURNS)
+
+    def pair_in_short_turns(self, load: list[str], *filling_of_new: list[str]) -> tuple[dict, ...]:
+        with self.stopped(), new_node(self.binary, *self.options_of_new) as new:
+            for filling in filling_of_new:
+                bench(self.binary, new, filling)
+            pair = in_short_turns(self.binary, (self, new), load)
+            # The last turn has let both go on.
+            self.process.send_signal(signal.SIGSTOP)
+            return pair
 
     def tell_timers(self, title: str) -> None:
         # The worker needs the same clock.
