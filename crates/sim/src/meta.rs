@@ -40,10 +40,10 @@ const QUICK: &[Planted] = &[
 /// Seeds that have found what the first ones do not: they are tried before the others.
 const HINTS: &[(Planted, u64)] = &[
     (Planted::OneZone, 25),
-    (Planted::ForgetFence, 17),
-    (Planted::VoteTooSoon, 34),
+    (Planted::ForgetFence, 18),
+    (Planted::VoteTooSoon, 70),
     (Planted::ForgetDeserted, 27),
-    (Planted::ReadUncommitted, 33),
+    (Planted::DoubleErrand, 25),
 ];
 /// Seeds whose trace is compared with itself.
 const REPEATED_SEEDS: [u64; 3] = [1, 2, 3];
