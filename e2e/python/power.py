@@ -4,6 +4,7 @@ The node's data lies on an ext4 of its own, whose device is a file on an XFS. Th
 an instant: the copy is what a disk holds when the power fails then. A node is started on each copy.
 
 Then a device refuses a write. The node ends, and is started again on a page cache that has what the device lacks.
+At last the calls of a start are traced: it syncs the directories that lead to its data.
 
     unshare --mount python3 e2e/python/power.py BINARY
 """
@@ -13,6 +14,7 @@ import contextlib
 import fcntl
 import os
 import pathlib
+import re
 import struct
 import subprocess
 import sys
@@ -151,9 +153,41 @@ async def failed_sync(binary: str, folder: pathlib.Path) -> None:
     print("a failed sync, a start, and the end of the page cache: all there", flush=True)
 
 
+class Traced(DevServer):
+    """Its syncs are written to `log`. Though it is root, it heeds the modes of files."""
+
+    def __init__(self, binary: str, data: pathlib.Path, log: pathlib.Path) -> None:
+        super().__init__(binary, data=str(data))
+        self.log = log
+
+    def command(self) -> list[str]:
+        modest = ["setpriv", "--bounding-set", "-dac_override,-dac_read_search"]
+        return ["strace", "-D", "-f", "-qq", "-y", "-e", "trace=fsync", "-o", str(self.log), *modest, *super().command()]
+
+
+async def synced_above(binary: str, data: pathlib.Path, log: pathlib.Path) -> set[pathlib.Path]:
+    """Those of the directories above the data that a node has synced when it acknowledges a workflow."""
+    with Traced(binary, data, log) as server:
+        client = await Client.connect(server.address)
+        await client.start_workflow("Nobody", id=log.name, task_queue="nobody")
+        return set(map(pathlib.Path, re.findall(r"fsync\(\d+<([^>]+)>", log.read_text()))) & set(data.parents)
+
+
+async def way_to_the_data(binary: str, folder: pathlib.Path) -> None:
+    with mounted("tmpfs", folder / "top", ("-t", "tmpfs")) as top:
+        homes, home = top / "homes", top / "homes/home"
+        for start in ("making", "finding"):
+            synced = await synced_above(binary, home / "data", folder / start)
+            assert synced == {home, homes, top}, (start, synced)
+        homes.chmod(0o111)
+        synced = await synced_above(binary, home / "data", folder / "unreadable")
+        assert synced == {home}, synced
+    print("the way to the data is synced, to the top of its file system or as far as it can be read", flush=True)
+
+
 async def main(binary: str) -> None:
     with tempfile.TemporaryDirectory(prefix="perpetuo-power-") as scratch:
-        folder = pathlib.Path(scratch)
+        folder = pathlib.Path(scratch).resolve()
         with mounted(make("xfs", folder / "shelf.img", 2 << 30), folder / "shelf") as shelf:
             device = make("ext4", shelf / "disk.img", 512 << 20)
             with mounted(device, folder / "disk") as disk:
@@ -163,6 +197,7 @@ async def main(binary: str) -> None:
                     await check(binary, after / "data", promised)
                 print(f"power cut {number + 1}: {len(promised)} workflows, all there", flush=True)
         await failed_sync(binary, folder)
+        await way_to_the_data(binary, folder)
 
 
 asyncio.run(main(sys.argv[1]))

@@ -223,8 +223,9 @@ impl DiskFile for RealFile {
 mod tests {
     use super::*;
 
+    /// Where it ends, and that a start syncs it, is seen by `e2e/python/power.py`.
     #[test]
-    fn the_way_to_a_directory_is_that_behind_its_links_and_up_to_the_top_of_its_file_system() {
+    fn the_way_to_a_directory_is_that_behind_its_links() {
         let top = tempfile::tempdir().unwrap();
         let (real, link) = (top.path().join("a/data/wal"), top.path().join("link"));
         fs::create_dir_all(&real).unwrap();
@@ -232,7 +233,5 @@ mod tests {
         let above: Vec<_> = directories_above(&link).unwrap().iter().map(|one| one.metadata().unwrap().ino()).collect();
         let expected = ["a/data", "a", ""].map(|name| top.path().join(name).metadata().unwrap().ino());
         assert_eq!(above[..3], expected);
-        // The top of one.
-        assert!(directories_above(Path::new("/dev")).unwrap().is_empty());
     }
 }

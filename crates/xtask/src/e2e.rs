@@ -149,6 +149,7 @@ fn power(binary: &Path) -> Result<()> {
         return Ok(());
     }
     shell::need("mkfs.xfs", "-V", &["xfsprogs"])?;
+    shell::need("strace", "-V", &["strace"])?;
     let mut suite = Command::new("unshare");
     suite.arg("--mount").arg(python_environment()?).arg(folder().join("power.py")).arg(binary);
     shell::run_suite(suite.current_dir(shell::root()), SUITE_MAX)
