@@ -56,10 +56,12 @@ def killed(machine: Debian) -> None:
     before = property_of(machine, "MainPID")
     machine.run("kill -KILL $(systemctl show perpetuo --value -p MainPID)")
     for _ in range(300):
-        if property_of(machine, "ActiveState") == "active" and property_of(machine, "MainPID") != before:
+        # In one look: the killed one is active until systemd notices, and then there is no process for a moment.
+        service = dict(line.split("=") for line in machine.run("systemctl show perpetuo -p ActiveState,MainPID,NRestarts").split())
+        if service["ActiveState"] == "active" and service["MainPID"] != before:
             break
         time.sleep(0.1)
-    assert property_of(machine, "NRestarts") == "1"
+    assert (service["ActiveState"], service["NRestarts"]) == ("active", "1"), service
     machine.run("perpetuo bench --count 10")
 
 
