@@ -15,7 +15,7 @@ import tempfile
 import urllib.request
 from collections import Counter
 
-from processes import resident_bytes
+from processes import heap_may_get_huge_pages, resident_bytes
 from servers import DevServer, free_port
 
 WORKFLOWS = 200
@@ -30,8 +30,8 @@ BOUNDS = {
     # A busy machine needs fewer: what is said by then goes together.
     "writes to sockets": 10,
 }
-# Resident, with huge pages where there are any: then what is only reserved counts, too.
-SHARD_KB_MAX = 300
+# Resident.
+SHARD_KB_MAX = 200
 # With assertions openraft checks all its state whenever it looks at any. No release does, and it takes more than all else together:
 # in one sum it would hide what the rest grows by.
 SELF_CHECK = re.compile(r"fn=(<.* as validit::validate::Validate>::|<validit::)")
@@ -121,6 +121,7 @@ def shard_kb(binary: str, folder: pathlib.Path) -> float:
         with Watched(binary, str(folder / f"shards-{shards}"), [], ("--shards", str(shards))) as server:
             run(server, WORKFLOWS)
             resident[shards] = resident_bytes(server.process.pid)
+            assert not heap_may_get_huge_pages(server.process.pid), "Linux would fill in again what the allocator gives back (RFD 68)"
     return (resident[many] - resident[few]) / (many - few) / 1e3
 
 

@@ -3,6 +3,7 @@
 import contextlib
 import os
 import pathlib
+import re
 import time
 from collections.abc import Iterable
 
@@ -41,6 +42,13 @@ def resident_bytes(pid: int) -> int:
 
 def peak_bytes(pid: int) -> int:
     return status_bytes(pid, "VmHWM")
+
+
+def heap_may_get_huge_pages(pid: int) -> bool:
+    """Of the mapping with the most anonymous memory."""
+    smaps = pathlib.Path(f"/proc/{pid}/smaps").read_text()
+    mappings = re.findall(r"^Anonymous: +(\d+).*?^THPeligible:\s+(\d)", smaps, re.MULTILINE | re.DOTALL)
+    return max(mappings, key=lambda mapping: int(mapping[0]))[1] == "1"
 
 
 def io_count(pid: int, name: str) -> int:
