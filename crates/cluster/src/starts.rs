@@ -64,6 +64,8 @@ impl Starts {
     /// Whether this start of the node is not older than what was seen; if so it is the last
     /// one seen. Durable with the next checkpoint: what a power cut forgets before is a
     /// warning, not a promise.
+    ///
+    /// An error ends the other node, so it is never one of this node's store.
     pub(crate) fn admit(&self, node: NodeId, start: Start) -> Result<(), String> {
         let mut seen = self.seen.lock().expect("no panic while held");
         if let Some(last) = seen.get(&node) {
@@ -78,7 +80,10 @@ impl Starts {
             [&PREFIX[..], &node.0.to_be_bytes()].concat(),
             [start.number.to_be_bytes(), start.incarnation.to_be_bytes()].concat(),
         );
-        self.kv.write(batch).map_err(|error| error.to_string())
+        if let Err(error) = self.kv.write(batch) {
+            tracing::warn!(%node, %error, "the start of a peer cannot be written down");
+        }
+        Ok(())
     }
 }
 
@@ -92,7 +97,7 @@ fn decode(key: &Bytes, value: &Bytes) -> Option<(NodeId, Start)> {
 
 #[cfg(test)]
 mod tests {
-    use storage::MemoryKv;
+    use storage::{LsmConfig, LsmKv, MemoryDisk, MemoryKv};
 
     use super::*;
 
@@ -112,5 +117,18 @@ mod tests {
             starts.admit(NodeId(1), start(7, 12)).unwrap();
             starts.admit(NodeId(2), start(1, 20)).unwrap();
         }
+    }
+
+    #[test]
+    fn a_store_that_has_failed_here_is_not_held_against_a_peer() {
+        let disk = MemoryDisk::new();
+        let kv = Arc::new(LsmKv::open(Arc::new(disk.clone()), LsmConfig::default()).unwrap());
+        let starts = Starts::load(kv.clone()).unwrap();
+        let admit = |number| starts.admit(NodeId(1), Start { number, incarnation: 10 });
+        admit(1).unwrap();
+        disk.fail_sync(1);
+        kv.checkpoint().unwrap_err();
+        assert_eq!(admit(2), Ok(()));
+        assert!(admit(1).unwrap_err().contains("an old copy"));
     }
 }
