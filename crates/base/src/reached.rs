@@ -103,6 +103,8 @@ moments! {
     TermEndedLingering,
     /// A node stopped because a sync of its state had failed.
     StateSyncFailed,
+    /// A disk lost its power while its node started.
+    StartCut,
 }
 
 impl Reached {

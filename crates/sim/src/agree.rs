@@ -42,7 +42,7 @@ fn disagreement(shard: ShardId, machines: &Machines, record: &Record) -> Option<
     let rows = |node: usize| rows(&machines.all[node].state, shard);
     let (hosts, others): (Vec<_>, Vec<_>) = (0..machines.all.len()).partition(|node| record.hosts(*node, shard));
     // A node that lost its disk, or has left, has nothing.
-    let is_able = |node: &usize| !machines.wiped[*node] && !record.has_left(*node);
+    let is_able = |node: &usize| !machines.all[*node].is_wiped.get() && !record.has_left(*node);
     let able: Vec<_> = (0..machines.all.len()).filter(is_able).collect();
     if hosts.len() != able.len().min(COPIES) {
         return Some(format!("as many copies as wanted violated: shard {shard} is on the nodes {hosts:?}"));

@@ -25,6 +25,8 @@ const WRITTEN_LAST_BYTES: u64 = 16 << 10;
 const DECAY_ATTEMPTS: u32 = 8;
 /// Of a checkpoint and a merge: each syncs its file, the directory, the manifest, and the directory again.
 const STATE_SYNCS: u64 = 8;
+/// About what a start does to one disk, with its checkpoint. Syncs are not counted.
+const START_WRITES: u64 = 8;
 
 /// Clones are the same machine.
 #[derive(Clone)]
@@ -33,6 +35,8 @@ pub(crate) struct Machine {
     pub(crate) state: State,
     pub(crate) clock: MachineClock,
     pub(crate) has_decayed: Rc<Cell<bool>>,
+    /// Its disk was lost: what came back in its place must stay out.
+    pub(crate) is_wiped: Rc<Cell<bool>>,
     /// Asks the running process to end in an orderly way.
     end: Arc<Mutex<CancellationToken>>,
     sync_latency: Duration,
@@ -50,6 +54,7 @@ impl Machine {
             state: State::new(seed),
             clock: MachineClock::new(seed, node),
             has_decayed: Rc::default(),
+            is_wiped: Rc::default(),
             end: Arc::default(),
             sync_latency,
         }
@@ -89,15 +94,13 @@ impl Machine {
 /// All machines of a run.
 pub(crate) struct Machines {
     pub(crate) all: Vec<Machine>,
-    /// Disks that were lost: what came back in their place must stay out.
-    pub(crate) wiped: Vec<bool>,
     rng: StdRng,
 }
 
 impl Machines {
     pub(crate) fn new(seed: u64, count: usize) -> Self {
         let all = (0..count).map(|node| Machine::new(seed, node)).collect();
-        Self { all, wiped: vec![false; count], rng: StdRng::seed_from_u64(seed ^ 0x706f_7765_7263_7574) }
+        Self { all, rng: StdRng::seed_from_u64(seed ^ 0x706f_7765_7263_7574) }
     }
 
     pub(crate) fn strike(&mut self, sim: &mut turmoil::Sim<'_>, fault: Fault) {
@@ -118,7 +121,7 @@ impl Machines {
                     sim.crash(node_name(node));
                     self.all[node].disk.wipe();
                     self.all[node].state.wipe();
-                    self.wiped[node] = true;
+                    self.all[node].is_wiped.set(true);
                     sim.bounce(node_name(node));
                 }
             }
@@ -126,7 +129,20 @@ impl Machines {
                 self.all[node].decay(&mut || self.rng.next_u64());
             }
             Fault::FailSync(node) => self.all[node].disk.fail_sync(1),
-            Fault::FailStateSync(node) => self.all[node].state.fail_sync(self.rng.random_range(1..=STATE_SYNCS)),
+            Fault::FailStateSync(node) => {
+                if let Some(disk) = self.all[node].state.disk() {
+                    disk.fail_sync(self.rng.random_range(1..=STATE_SYNCS));
+                }
+            }
+            Fault::FailSomeSync(node) => {
+                let fault = if self.is_of_state(node) { Fault::FailStateSync(node) } else { Fault::FailSync(node) };
+                self.strike(sim, fault);
+            }
+            Fault::Brownout(node) => {
+                let (is_of_state, machine) = (self.is_of_state(node), &self.all[node]);
+                let disk = machine.state.disk().filter(|_| is_of_state).unwrap_or(&machine.disk);
+                disk.stop_after_writes(disk.writes() + self.rng.random_range(1..=START_WRITES));
+            }
             Fault::FillDisk(node) => {
                 let disk = &self.all[node].disk;
                 disk.set_capacity(Some(disk.used() + self.rng.next_u64() % (RESERVE_BYTES * 3 / 2)));
@@ -139,6 +155,11 @@ impl Machines {
             Fault::Clock(node, ahead) => self.all[node].clock.set_ahead(ahead),
             fault => self.cut(sim, fault),
         }
+    }
+
+    /// Draws the disk for a fault. Mostly that of the state where there is one: the log has all the other runs.
+    fn is_of_state(&mut self, node: usize) -> bool {
+        self.all[node].state.disk().is_some() && self.rng.random_bool(0.8)
     }
 
     /// What happens between machines.

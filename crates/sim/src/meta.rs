@@ -38,13 +38,8 @@ const QUICK: &[Planted] = &[
     Planted::ForgetFence,
 ];
 /// Seeds that have found what the first ones do not: they are tried before the others.
-const HINTS: &[(Planted, u64)] = &[
-    (Planted::OneZone, 25),
-    (Planted::ForgetFence, 18),
-    (Planted::VoteTooSoon, 70),
-    (Planted::ForgetDeserted, 27),
-    (Planted::DoubleErrand, 25),
-];
+const HINTS: &[(Planted, u64)] =
+    &[(Planted::OneZone, 44), (Planted::VoteTooSoon, 70), (Planted::ForgetDeserted, 9), (Planted::DoubleErrand, 10)];
 /// Seeds whose trace is compared with itself.
 const REPEATED_SEEDS: [u64; 3] = [1, 2, 3];
 

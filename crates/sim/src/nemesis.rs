@@ -28,6 +28,9 @@ pub(crate) enum Kind {
     FailSyncAndRestart,
     /// As the last, with one of the next syncs of the state, if that is in files.
     FailStateSync,
+    /// One of the last two, but the start does not get far: a disk has lost its power after a few writes, and the rest of the
+    /// machine after `then`.
+    CutStart,
     /// Somebody else takes most of the room on the disk: the node refuses what is new, and stops by
     /// itself should the log find none. After `then` more its power is cut for a moment.
     FillDisk,
@@ -89,6 +92,10 @@ pub(crate) enum Fault {
     Start(usize),
     FailSync(usize),
     FailStateSync(usize),
+    /// The one or the other.
+    FailSomeSync(usize),
+    /// A disk takes a few more writes, and then none until the power is cut.
+    Brownout(usize),
     FillDisk(usize),
     FreeDisk(usize),
     /// Nanoseconds; `None`: as the machine was bought.
@@ -149,6 +156,7 @@ impl Kind {
             Self::FailSync | Self::FailSyncAndRestart => (100..3_000, 20..4_000),
             // Long enough for a checkpoint, most of the time.
             Self::FailStateSync => (1_000..5_000, 20..4_000),
+            Self::CutStart => (1_000..5_000, 20..500),
             Self::FillDisk => (100..3_000, 100..3_000),
             Self::SlowDisk => (500..6_000, 10..300),
             // Longer than a leader's lease, most of the time.
@@ -172,6 +180,7 @@ impl Kind {
                 | Self::FailSync
                 | Self::FailSyncAndRestart
                 | Self::FailStateSync
+                | Self::CutStart
                 | Self::FillDisk
                 | Self::Usurp
                 | Self::LoseDisk
@@ -190,9 +199,12 @@ impl Trouble {
     /// When the node is up again.
     fn over_at(&self) -> Duration {
         let then = match self.kind {
-            Kind::FailSync | Kind::FailSyncAndRestart | Kind::FailStateSync | Kind::FillDisk | Kind::LoseDisk => {
-                self.then
-            }
+            Kind::FailSync
+            | Kind::FailSyncAndRestart
+            | Kind::FailStateSync
+            | Kind::CutStart
+            | Kind::FillDisk
+            | Kind::LoseDisk => self.then,
             _ => Duration::ZERO,
         };
         self.at + self.lasts + then + MOMENT
@@ -210,6 +222,7 @@ impl Trouble {
         let healed_at = (at + lasts).min(CHAOS);
         let linked = |fault| vec![(at, fault), (healed_at, Fault::Heal)];
         let restart = [Fault::Kill(node), Fault::Start(node)];
+        let doomed = [Fault::Kill(node), Fault::Brownout(node), Fault::Start(node)];
         let strikes = match kind {
             Kind::PowerCut => vec![(at, Fault::PowerCut(node)), (at + lasts, Fault::Start(node))],
             Kind::Decay => {
@@ -224,6 +237,7 @@ impl Trouble {
             ],
             Kind::FailSyncAndRestart => self.before_power_cut(Fault::FailSync(node), &restart),
             Kind::FailStateSync => self.before_power_cut(Fault::FailStateSync(node), &restart),
+            Kind::CutStart => self.before_power_cut(Fault::FailSomeSync(node), &doomed),
             Kind::FillDisk => self.before_power_cut(Fault::FillDisk(node), &[Fault::FreeDisk(node)]),
             Kind::SlowDisk => {
                 vec![(at, Fault::SyncLatency(node, Some(then))), (healed_at, Fault::SyncLatency(node, None))]

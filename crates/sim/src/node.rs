@@ -67,6 +67,7 @@ impl Life {
             Ok(running) => running,
             Err(error) if matches!(error.downcast_ref(), Some(cluster::NodeError::Refused(_))) => {
                 record.trace(&format!("{} ends: {error:#}", node_name(index)));
+                check_refusal(&machine, &format!("{error:#}"))?;
                 record.leave(index);
                 // The machine lives on and refuses connections.
                 drop(listener);
@@ -78,6 +79,11 @@ impl Life {
             {
                 record.trace(&format!("{} stays away: {error:#}", node_name(index)));
                 record.leave(index);
+                return Ok(());
+            }
+            Err(error) if format!("{error:#}").contains(MemoryDisk::POWER_OFF) => {
+                record.trace(&format!("{} stops: {error:#}", node_name(index)));
+                Reached::StartCut.note();
                 return Ok(());
             }
             // The trouble of a disk struck at the start.
@@ -97,7 +103,8 @@ impl Life {
             served = served => served.map_err(|error| format!("{error:#}"))?,
             reason = running.failed() => {
                 record.trace(&format!("{} stops: {reason}", node_name(index)));
-                if matches!(reason, Failed::Refused(_)) {
+                if let Failed::Refused(reason) = reason {
+                    check_refusal(&machine, &reason)?;
                     record.leave(index);
                 } else if machine.state.has_failed() {
                     Reached::StateSyncFailed.note();
@@ -114,6 +121,12 @@ impl Life {
         }
         Err(format!("{} ended by itself", node_name(index)).into())
     }
+}
+
+/// A node that is refused stays away, and the others would most often get by without it.
+fn check_refusal(machine: &Machine, reason: &str) -> Result<(), String> {
+    let is_due = machine.is_wiped.get() || machine.has_decayed.get() || reason.contains("was removed from the cluster");
+    if is_due { Ok(()) } else { Err(format!("a node with all its data was refused: {reason}")) }
 }
 
 fn seams(machine: &Machine, entropy: SeededEntropy, seed: u64, index: usize) -> Result<Seams, KvError> {

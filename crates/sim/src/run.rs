@@ -11,7 +11,7 @@ use base::{Mishap, Planted, Reached};
 use crate::agree;
 use crate::case::Case;
 use crate::clock::EPOCH;
-use crate::machine::Machines;
+use crate::machine::{Machine, Machines};
 use crate::nemesis::{self, CHAOS, Fault, LATENCY_MAX};
 use crate::node::Life;
 use crate::record::{Counts, Record, say};
@@ -129,7 +129,9 @@ fn simulate(case: &Case, record: &Record) -> Result<(), String> {
         // The users may be done while a node is still down.
         if done.get() && strikes.peek().is_none() {
             stay_out(&machines)?;
-            record.count(|counts| counts.wiped += machines.wiped.iter().filter(|is_wiped| **is_wiped).count() as u64);
+            record.count(|counts| {
+                counts.wiped += machines.all.iter().filter(|machine| machine.is_wiped.get()).count() as u64
+            });
             let patience = if case.moves.is_some() { SETTLEMENT } else { AGREEMENT };
             return agree::settle(&mut sim, &machines, record, patience);
         }
@@ -150,9 +152,9 @@ fn hoarded() -> Option<String> {
 
 /// What came back with an empty disk was refused, so that nothing was written to it.
 fn stay_out(machines: &Machines) -> Result<(), String> {
-    let mut wiped = machines.all.iter().zip(&machines.wiped).filter(|(_, is_wiped)| **is_wiped);
+    let mut wiped = machines.all.iter().filter(|machine| machine.is_wiped.get());
     // The planted defect must be found by what follows from it.
-    if !Planted::WelcomeWiped.is_on() && wiped.any(|(machine, _)| machine.is_founded()) {
+    if !Planted::WelcomeWiped.is_on() && wiped.any(Machine::is_founded) {
         return Err("a lost disk is missed violated: the node went on with an empty one".to_owned());
     }
     Ok(())

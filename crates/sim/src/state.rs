@@ -62,10 +62,10 @@ impl State {
         }
     }
 
-    /// 1 is the next. The engine in memory has none.
-    pub(crate) fn fail_sync(&self, nth: u64) {
-        if let Self::Files(disk, _) = self {
-            disk.fail_sync(nth);
+    pub(crate) fn disk(&self) -> Option<&MemoryDisk> {
+        match self {
+            Self::Memory(_) => None,
+            Self::Files(disk, _) => Some(disk),
         }
     }
 

@@ -106,6 +106,8 @@ enum DirectoryWrite {
 impl MemoryDisk {
     /// The text of the error that [`MemoryDisk::fail_sync`] causes.
     pub const FAILED_SYNC: &str = "injected sync failure";
+    /// The same for [`MemoryDisk::stop_after_writes`].
+    pub const POWER_OFF: &str = "the power is off";
 
     #[must_use]
     pub fn new() -> Self {
@@ -449,7 +451,7 @@ impl Inner {
 
     fn check_power(&self) -> io::Result<()> {
         if self.faults.writes_max.is_some_and(|max| self.writes >= max) {
-            return Err(io::Error::other("the power is off"));
+            return Err(io::Error::other(MemoryDisk::POWER_OFF));
         }
         Ok(())
     }
