@@ -15,8 +15,8 @@ import tempfile
 import urllib.request
 from collections import Counter
 
-from processes import heap_may_get_huge_pages, resident_bytes
-from servers import DevServer, free_port
+from processes import has_huge_pages, resident_bytes, share_for_huge_pages
+from servers import DevServer, Wrapped, free_port
 
 WORKFLOWS = 200
 CHECKS = "instructions of openraft's checks"
@@ -32,21 +32,12 @@ BOUNDS = {
 }
 # Resident.
 SHARD_KB_MAX = 200
+# Of the anonymous memory of a new node. Where a machine gives huge pages to all, the allocator's own books get two of them.
+OUTSIDE_OF_HEAP_MAX = 0.5
 # With assertions openraft checks all its state whenever it looks at any. No release does, and it takes more than all else together:
 # in one sum it would hide what the rest grows by.
 SELF_CHECK = re.compile(r"fn=(<.* as validit::validate::Validate>::|<validit::)")
 SOCKET_WRITE = re.compile(r"(?:sendto|sendmsg|write|writev)\(\d+<(?:TCP|socket)")
-
-
-class Watched(DevServer):
-    """A server that runs inside of another program."""
-
-    def __init__(self, binary: str, data: str, around: list[str], options: tuple[str, ...] = ()) -> None:
-        super().__init__(binary, data=data, options=("--headless", *options))
-        self.around = around
-
-    def command(self) -> list[str]:
-        return [*self.around, *super().command()]
 
 
 def run(server: DevServer, count: int) -> None:
@@ -74,7 +65,7 @@ def instructions(binary: str, folder: pathlib.Path, *options: str) -> dict[str, 
     for count in (WORKFLOWS // 4, WORKFLOWS):
         log, profile = folder / f"valgrind-{count}", folder / f"profile-{count}"
         around = ["valgrind", "--tool=cachegrind", "--cache-sim=no", f"--cachegrind-out-file={profile}", f"--log-file={log}"]
-        with Watched(binary, str(folder / f"data-{count}"), around, options) as server:
+        with Wrapped(binary, str(folder / f"data-{count}"), around, options) as server:
             run(server, count)
         totals.append(sums(profile))
     return {name: (totals[1][name] - totals[0][name]) / (WORKFLOWS - WORKFLOWS // 4) for name in totals[1]}
@@ -100,7 +91,7 @@ def metric(port: int, name: str) -> float:
 def calls(binary: str, folder: pathlib.Path) -> dict[str, float]:
     log, port = folder / "strace", free_port()
     around = ["strace", "-D", "-f", "-qq", "-yy", "--seccomp-bpf", "-e", "trace=sendto,sendmsg,write,writev", "-e", "signal=none", "-o", str(log)]
-    with Watched(binary, str(folder / "data"), around, ("--metrics-port", str(port))) as server:
+    with Wrapped(binary, str(folder / "data"), around, ("--metrics-port", str(port))) as server:
         run(server, WORKFLOWS // 4)
 
         def now() -> dict[str, float]:
@@ -118,11 +109,24 @@ def shard_kb(binary: str, folder: pathlib.Path) -> float:
     """What one more takes, on a node that has done the same."""
     few, many, resident = 4, 256, {}
     for shards in (few, many):
-        with Watched(binary, str(folder / f"shards-{shards}"), [], ("--shards", str(shards))) as server:
+        with Wrapped(binary, str(folder / f"shards-{shards}"), [], ("--shards", str(shards))) as server:
             run(server, WORKFLOWS)
             resident[shards] = resident_bytes(server.process.pid)
-            assert not heap_may_get_huge_pages(server.process.pid), "Linux would fill in again what the allocator gives back (RFD 68)"
     return (resident[many] - resident[few]) / (many - few) / 1e3
+
+
+def check_huge_pages(binary: str, folder: pathlib.Path) -> None:
+    """Linux would fill in again what the allocator gives back (RFD 68). A node that asks for them shows that they would be seen."""
+    if not has_huge_pages():
+        return print("not checked: whether the heap would get huge pages. This machine has none")
+    shares = []
+    for name, around in (("usual", []), ("asking", ["env", "_RJEM_MALLOC_CONF=thp:always"])):
+        with Wrapped(binary, str(folder / name), around) as server:
+            run(server, WORKFLOWS)
+            shares.append(share_for_huge_pages(server.process.pid))
+    usual, asking = shares
+    print(f"huge pages may come to {usual:.0%} of the memory, and to {asking:.0%} if they are asked for")
+    assert usual <= OUTSIDE_OF_HEAP_MAX < asking
 
 
 def main() -> None:
@@ -130,6 +134,7 @@ def main() -> None:
         path = pathlib.Path(folder)
         counted = calls(sys.argv[1], path) | instructions(sys.argv[1], path / "plain") | instructions_with_settings(sys.argv[1], path)
         each = shard_kb(sys.argv[1], path)
+        check_huge_pages(sys.argv[1], path)
     # A release has no such checks. In the build of the gate they must be found.
     is_release = "--any-build" in sys.argv[2:] and CHECKS not in counted
     bounds = {name: bound for name, bound in BOUNDS.items() if not (is_release and name == CHECKS)}

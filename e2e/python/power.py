@@ -25,7 +25,7 @@ from temporalio.api.enums.v1 import EventType
 from temporalio.client import Client
 from temporalio.service import RPCError, RPCStatusCode
 
-from servers import DevServer
+from servers import DevServer, Wrapped
 
 # linux/fs.h
 FICLONE, FIBMAP = 0x40049409, 1
@@ -153,21 +153,12 @@ async def failed_sync(binary: str, folder: pathlib.Path) -> None:
     print("a failed sync, a start, and the end of the page cache: all there", flush=True)
 
 
-class Traced(DevServer):
-    """Its syncs are written to `log`. Though it is root, it heeds the modes of files."""
-
-    def __init__(self, binary: str, data: pathlib.Path, log: pathlib.Path) -> None:
-        super().__init__(binary, data=str(data))
-        self.log = log
-
-    def command(self) -> list[str]:
-        modest = ["setpriv", "--bounding-set", "-dac_override,-dac_read_search"]
-        return ["strace", "-D", "-f", "-qq", "-y", "-e", "trace=fsync", "-o", str(self.log), *modest, *super().command()]
-
-
 async def synced_above(binary: str, data: pathlib.Path, log: pathlib.Path) -> set[pathlib.Path]:
     """Those of the directories above the data that a node has synced when it acknowledges a workflow."""
-    with Traced(binary, data, log) as server:
+    traced = ["strace", "-D", "-f", "-qq", "-y", "-e", "trace=fsync", "-o", str(log)]
+    # Though it is root, it is to heed the modes of files.
+    modest = ["setpriv", "--bounding-set", "-dac_override,-dac_read_search"]
+    with Wrapped(binary, str(data), [*traced, *modest]) as server:
         client = await Client.connect(server.address)
         await client.start_workflow("Nobody", id=log.name, task_queue="nobody")
         return set(map(pathlib.Path, re.findall(r"fsync\(\d+<([^>]+)>", log.read_text()))) & set(data.parents)

@@ -44,11 +44,17 @@ def peak_bytes(pid: int) -> int:
     return status_bytes(pid, "VmHWM")
 
 
-def heap_may_get_huge_pages(pid: int) -> bool:
-    """Of the mapping with the most anonymous memory."""
+def share_for_huge_pages(pid: int) -> float:
+    """Of its anonymous memory, that in mappings which Linux may give huge pages."""
     smaps = pathlib.Path(f"/proc/{pid}/smaps").read_text()
     mappings = re.findall(r"^Anonymous: +(\d+).*?^THPeligible:\s+(\d)", smaps, re.MULTILINE | re.DOTALL)
-    return max(mappings, key=lambda mapping: int(mapping[0]))[1] == "1"
+    return sum(int(kb) for kb, is_eligible in mappings if is_eligible == "1") / sum(int(kb) for kb, _ in mappings)
+
+
+def has_huge_pages() -> bool:
+    """Whether this machine gives them to who asks."""
+    setting = pathlib.Path("/sys/kernel/mm/transparent_hugepage/enabled")
+    return setting.exists() and "[never]" not in setting.read_text()
 
 
 def io_count(pid: int, name: str) -> int:

@@ -103,6 +103,17 @@ class DevServer:
             self.stop()
 
 
+class Wrapped(DevServer):
+    """A server that runs inside of another program."""
+
+    def __init__(self, binary: str, data: str, around: list[str], options: tuple[str, ...] = ()) -> None:
+        super().__init__(binary, data=data, options=("--headless", *options))
+        self.around = around
+
+    def command(self) -> list[str]:
+        return [*self.around, *super().command()]
+
+
 class Floor:
     """Nodes of the yardstick, `crates/floor`. The last one leads."""
 
