@@ -133,7 +133,7 @@ impl Router {
         if self.inner.peers.is_none() && self.inner.replicas.get(shard).is_some_and(|replica| replica.is_settled()) {
             return self.history_here(request, deadline).await;
         }
-        Box::pin(self.history_in_cluster(shard, request, deadline)).await
+        prefetch::on_wake(Box::pin(self.history_in_cluster(shard, request, deadline))).await
     }
 
     async fn history_in_cluster(
@@ -174,7 +174,7 @@ impl Router {
         let Some(service) = self.inner.services.history.get() else {
             return Err(Error::Unavailable("the node is shutting down".to_owned()));
         };
-        match service.call(request, deadline).await {
+        match prefetch::on_wake(service.call(request, deadline)).await {
             Err(Error::NotLeader { .. }) => Err(Error::Unavailable("the shard is restarting".to_owned())),
             result => result,
         }
@@ -187,7 +187,7 @@ impl Router {
         };
         match self.partition_owner(partition) {
             PartitionOwner::Local => self.matching_here(request, deadline).await,
-            PartitionOwner::Remote(_) => Box::pin(self.matching_at_owner(request, deadline)).await,
+            PartitionOwner::Remote(_) => prefetch::on_wake(Box::pin(self.matching_at_owner(request, deadline))).await,
         }
     }
 
@@ -301,7 +301,7 @@ impl Router {
 
     async fn matching_here(&self, request: Box<MatchingRequest>, deadline: Instant) -> Result<MatchingResponse, Error> {
         match self.local_matching() {
-            Some(service) => service.call(request, deadline).await,
+            Some(service) => prefetch::on_wake(service.call(request, deadline)).await,
             None => Err(unavailable("the node is starting")),
         }
     }

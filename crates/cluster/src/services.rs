@@ -73,15 +73,15 @@ impl Services {
     pub(crate) fn start(&self, body: Body, deadline: Instant) -> BoxFuture<'static, Result<Body, Error>> {
         match body {
             Body::History(request) => match self.history.get() {
-                Some(service) => {
-                    Box::pin(async move { service.call(request, deadline).await.map(Body::HistoryResponse) })
-                }
+                Some(service) => Box::pin(async move {
+                    prefetch::on_wake(service.call(request, deadline)).await.map(Body::HistoryResponse)
+                }),
                 None => not_yet(),
             },
             Body::Matching(request) => match self.matching.get() {
-                Some(service) => {
-                    Box::pin(async move { service.call(request, deadline).await.map(Body::MatchingResponse) })
-                }
+                Some(service) => Box::pin(async move {
+                    prefetch::on_wake(service.call(request, deadline)).await.map(Body::MatchingResponse)
+                }),
                 None => not_yet(),
             },
             Body::Visibility(request) => match self.visibility.get() {

@@ -143,7 +143,7 @@ impl Call {
             ..HistoryRequest::default()
         });
         request.set_sight(self.client.sight);
-        let answer = self.backend().history(request, self.deadline);
+        let answer = prefetch::on_wake(self.backend().history(request, self.deadline));
         async move { Ok(answer.await?.body) }
     }
 
@@ -172,7 +172,7 @@ impl Call {
             poll_id,
             request: Some(request),
         });
-        let answer = self.backend().matching(request, self.deadline);
+        let answer = prefetch::on_wake(self.backend().matching(request, self.deadline));
         async move {
             match answer.await?.response {
                 Some(matching_response::Response::Body(body)) => Ok(body),

@@ -28,7 +28,6 @@ use tokio::time::{Instant, Sleep, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::Config;
-use crate::call::BoxFuture;
 use crate::output::Output;
 use crate::stream::{self, Shared, Weight};
 
@@ -56,7 +55,7 @@ struct Connection {
     shared: Arc<Shared>,
     http2: h2::server::Connection<Output<Box<dyn Io>>, Bytes>,
     /// One that panics ends alone, as it would in a task.
-    calls: FuturesUnordered<CatchUnwind<AssertUnwindSafe<BoxFuture<'static, ()>>>>,
+    calls: FuturesUnordered<CatchUnwind<AssertUnwindSafe<prefetch::OnWake<dyn Future<Output = ()> + Send>>>>,
     keepalive: Keepalive,
 }
 
@@ -123,7 +122,7 @@ impl Connection {
             came += 1;
             match stream::begin(&self.shared, request, caller) {
                 (Weight::Light, call) if came <= CALLS_PER_TURN_MAX => {
-                    self.calls.push(AssertUnwindSafe(call).catch_unwind());
+                    self.calls.push(AssertUnwindSafe(prefetch::on_wake(call)).catch_unwind());
                 }
                 (_, call) => self.shared.tasks.spawn(call),
             }

@@ -205,7 +205,7 @@ impl Service {
             None => failed(endpoint.miss(operation, headers)),
         };
         async move {
-            let result = timeout_at(end, answer).await.unwrap_or(Err(Error::DeadlineExceeded));
+            let result = timeout_at(end, prefetch::on_wake(answer)).await.unwrap_or(Err(Error::DeadlineExceeded));
             if matches!(result, Err(Error::DeadlineExceeded | Error::TimedOut(_))) && Instant::now() >= deadline {
                 // That the time is over is for the caller's own clock to say, as with the official server.
                 sleep_until(end).await;

@@ -1,5 +1,6 @@
 //! How a workflow and one of its runs are addressed inside a shard.
 
+use std::borrow::Borrow;
 use std::cmp::Ordering;
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -58,8 +59,27 @@ impl Hash for WorkflowKey {
 pub(crate) struct RunKey {
     /// These two nearly always tell keys apart, without a look at the ids: those of other runs are not in the processor's cache.
     cell: Cell,
-    hash: u32,
+    hash: RunHash,
     ids: Arc<RunIds>,
+}
+
+/// Of a run id. Other runs may have the same.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) struct RunHash(u32);
+
+impl RunHash {
+    pub(crate) fn of(run_id: &str) -> Self {
+        // Run ids end with a UUID, whose end is random.
+        let end = u64::from_le_bytes(run_id.as_bytes().last_chunk().copied().unwrap_or_default());
+        Self((end.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 32) as u32)
+    }
+}
+
+/// Only for guesses: by it a map finds some key with the hash, and has not looked at its ids.
+impl Borrow<RunHash> for RunKey {
+    fn borrow(&self) -> &RunHash {
+        &self.hash
+    }
 }
 
 pub(crate) struct RunIds {
@@ -79,9 +99,7 @@ pub(crate) enum Kind {
 
 impl RunKey {
     pub(crate) fn new(workflow: WorkflowKey, run_id: RunId) -> Self {
-        // Run ids end with a UUID, whose end is random.
-        let end = u64::from_le_bytes(run_id.as_str().as_bytes().last_chunk().copied().unwrap_or_default());
-        let hash = (end.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 32) as u32;
+        let hash = RunHash::of(run_id.as_str());
         Self { cell: workflow.cell, hash, ids: Arc::new(RunIds { workflow, run_id, encoded: OnceLock::new() }) }
     }
 
@@ -133,6 +151,6 @@ impl fmt::Debug for RunKey {
 
 impl Hash for RunKey {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        state.write_u32(self.hash);
+        self.hash.hash(state);
     }
 }

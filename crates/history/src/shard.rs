@@ -35,6 +35,7 @@ mod limits;
 mod linger;
 mod news;
 mod pace;
+mod prefetching;
 mod query;
 mod readers;
 mod reads;

@@ -224,7 +224,7 @@ impl Handle {
     ) -> Result<HistoryResponse, Error> {
         let deadline = deadline.min(Instant::now() + self.inner.config.start_timeout);
         // The router gives up at the deadline by itself; this holds should it not.
-        timeout_at(deadline, self.inner.upstream.history(request, deadline))
+        timeout_at(deadline, prefetch::on_wake(self.inner.upstream.history(request, deadline)))
             .await
             .unwrap_or(Err(Error::DeadlineExceeded))
     }

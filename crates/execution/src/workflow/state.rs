@@ -479,6 +479,15 @@ impl State {
             priority: activity::merged_priority(self.priority(), activity.priority()),
         })
     }
+
+    /// What nearly each step reads, beside the state itself.
+    pub fn prefetch_parts(&self) {
+        prefetch::value(&*self.run);
+        prefetch::value(&*self.reset_points);
+        prefetch::value(&*self.admitted);
+        prefetch::value(self.core.sticky_queue.as_str());
+        self.started.as_deref().into_iter().for_each(prefetch::value);
+    }
 }
 
 pub(crate) fn normal_queue(name: &str) -> TaskQueue {

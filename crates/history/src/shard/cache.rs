@@ -20,7 +20,7 @@ use self::budget::Share;
 use self::loans::Loans;
 use super::wake::WakeUps;
 use crate::Config;
-use crate::run::{RunKey, WorkflowKey};
+use crate::run::{RunHash, RunKey, WorkflowKey};
 
 /// Entries looked at in one eviction, unless more have come since the last: a cache full of pinned runs costs little,
 /// and none is filled faster than it is emptied.
@@ -230,6 +230,11 @@ impl Cache {
         self.runs.get_key_value(run).map(|(run, _)| run)
     }
 
+    /// Most likely the run with that id. Neither its ids nor its entry are read.
+    pub(super) fn guess(&self, run_id: &str) -> Option<(&RunKey, &Entry)> {
+        self.runs.get_key_value(&RunHash::of(run_id)).map(|(run, entry)| (run, &**entry))
+    }
+
     /// Marks the run as used now.
     pub(super) fn touch(&mut self, run: &RunKey) -> Option<&Entry> {
         let entry = self.runs.get_mut(run)?;
@@ -405,6 +410,15 @@ mod tests {
 
     fn alone(config: &Config) -> Cache {
         Cache::new(config, &Budget::new(config))
+    }
+
+    #[test]
+    fn a_run_is_guessed_by_its_id_alone() {
+        let mut cache = alone(&Config::default());
+        let runs = [0, 1].map(|number| WorkflowKey::new("ns", "w").run(&format!("run number {number}")));
+        runs.iter().for_each(|run| cache.insert(run.clone(), Entry::new(None)));
+        let guessed = [0, 1, 2].map(|number| cache.guess(&format!("run number {number}")).map(|(run, _)| run));
+        assert_eq!(guessed, [Some(&runs[0]), Some(&runs[1]), None]);
     }
 
     #[test]

@@ -41,6 +41,7 @@ use super::kinds::Kept;
 use super::linger::Linger;
 use super::news::{self, News};
 use super::pace::Pace;
+use super::prefetching;
 use super::query::BufferedQuery;
 use super::readers::Readers;
 use super::reclaim::Reclaim;
@@ -397,7 +398,10 @@ impl Leader {
                 Some(()) = breather.next(), if !breather.is_empty() => {}
                 Some(()) = flood.passed(), if flood.is_queued() => {}
                 Some(()) = paying.next(), if !paying.is_empty() => self.toll.note_paid(),
-                _ = inputs.recv_many(pulled, pull_max), if may_pull => pull_rest(inputs, pulled, pull_max).await,
+                _ = inputs.recv_many(pulled, pull_max), if may_pull => {
+                    pull_rest(inputs, pulled, pull_max).await;
+                    prefetching::prefetch(pulled, &self.cache);
+                }
                 // After the requests: the search gives way to them, and this stays ready until it has begun.
                 () = self.context.group.applied(awaited.unwrap_or(0)), if awaited.is_some() => {}
                 () = rest_until(wake, alarm.as_mut()), if breather.is_empty() => {}

@@ -23,7 +23,6 @@ mod manifest;
 mod memtable;
 mod merging;
 mod page;
-mod prefetch;
 mod prefix;
 mod rows;
 mod section;
@@ -31,7 +30,7 @@ mod survey;
 mod throttle;
 
 use std::io;
-use std::ops::Bound;
+use std::ops::{Bound, Range};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::sync::{
@@ -49,7 +48,6 @@ use self::layer::{Found, Layer, Merge, Value, Way, join_ranges};
 use self::manifest::Manifest;
 use self::memtable::Memtable;
 use self::merging::Merging;
-use self::prefetch::prefetch;
 use self::prefix::Digest;
 pub use self::prefix::PrefixExtractor;
 use super::{Ahead, Batch, Depth, KeyRange, Kv, KvError, KvSnapshot, Op, Pairs, Scan, Urgency};
@@ -100,6 +98,8 @@ const LOOK_UP_BYTES: usize = 1 << 20;
 const ROOM_INTERVAL: Duration = Duration::from_secs(1);
 /// Deletions of the active memtable that are copied at first, beside the rows that a page needs.
 const PAGE_SLACK_ROWS: usize = 32;
+/// Of a batch, at once. Fewer are of one or two steps, whose rows are side by side.
+const PREFETCHED_OPS: Range<usize> = 16..64;
 
 /// The state in sorted files on a [`Disk`].
 pub struct LsmKv {
@@ -263,7 +263,10 @@ impl Kv for LsmKv {
             state.batches += 1;
             state.version.prefetch(&deleted);
             let mut deleted = deleted.iter();
-            for op in &batch.ops {
+            for (at, op) in batch.ops.iter().enumerate() {
+                if at.is_multiple_of(PREFETCHED_OPS.end) && batch.ops.len() - at >= PREFETCHED_OPS.start {
+                    state.active.rows().prefetch(batch.ops[at..].iter().take(PREFETCHED_OPS.end).map(Op::key));
+                }
                 if let Op::DeleteRange { start, end } = op
                     && start < end
                     && state.active.holds_many(start, end)
@@ -367,7 +370,9 @@ impl Version {
 
     /// Before all files are asked for these.
     fn prefetch(&self, digests: &[Digest]) {
-        prefetch(self.files.iter().flat_map(|file| digests.iter().map(|digest| file.summary.touch(*digest))));
+        for file in &self.files {
+            digests.iter().for_each(|digest| file.summary.prefetch(*digest));
+        }
     }
 
     /// It reads nothing, since writers wait.

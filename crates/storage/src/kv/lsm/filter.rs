@@ -114,11 +114,10 @@ impl Filter {
         (pages.offset + start as u64, PAGE_BYTES.min(self.lines * LINE_BYTES - start))
     }
 
-    /// A word of the line, for [`prefetch`](super::prefetch::prefetch).
-    pub(super) fn touch(&self, hash: u64) -> u64 {
-        match &self.kept {
-            Kept::Held(lines) => lines[line_of(hash, self.lines)].0[0],
-            Kept::Paged(_) => 0,
+    /// Its line, if that is in memory.
+    pub(super) fn prefetch(&self, hash: u64) {
+        if let Kept::Held(lines) = &self.kept {
+            prefetch::value(&lines[line_of(hash, self.lines)]);
         }
     }
 }

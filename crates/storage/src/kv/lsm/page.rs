@@ -4,6 +4,8 @@
 //! memory at each of its steps. So each slot says where its key *branches* off the one before. The branches are a trie, which
 //! leads to the key that begins most like the wanted one (the blind search of Ferragina and Grossi's string B-tree).
 
+use std::hint::select_unpredictable;
+
 use super::arena::{Arena, Place};
 use super::key::{Row, shared_bytes};
 use crate::kv::KEY_BYTES_MAX;
@@ -73,16 +75,24 @@ impl Page {
         Err(Gap { at, branch, is_neighbour_behind })
     }
 
+    /// The key that a search will look at.
+    pub(super) fn prefetch_likest(&self, key: &[u8], arena: &Arena) {
+        if let Some(slot) = self.slots.get(self.likest(key)) {
+            prefetch::value(arena.get(slot.key));
+        }
+    }
+
     /// No other key here has more of its beginning in common with this one.
     fn likest(&self, key: &[u8]) -> usize {
         // Deeper branches behind one that was not taken grow from it.
         let (mut likest, mut not_taken) = (0, usize::MAX);
         for (at, slot) in self.slots.iter().enumerate().skip(1) {
             let shared = usize::from(slot.branch.shared);
-            if shared < not_taken {
-                let is_taken = key.get(shared) >= Some(&slot.branch.byte);
-                (likest, not_taken) = if is_taken { (at, usize::MAX) } else { (likest, shared) };
-            }
+            // Without jumps: which branches a key takes is as good as chance.
+            let is_taken =
+                (shared < not_taken) & (key.get(shared).map_or(-1, |byte| i16::from(*byte)) >= slot.branch.byte.into());
+            likest = select_unpredictable(is_taken, at, likest);
+            not_taken = select_unpredictable(is_taken, usize::MAX, not_taken.min(shared));
         }
         likest
     }

@@ -12,13 +12,12 @@ use std::ops::Bound;
 use super::arena::{Arena, Place};
 use super::key::{Row, head_of};
 use super::page::{Page, ROW_BYTES};
-use super::prefetch::{LINE_BYTES, prefetch};
 use crate::kv::KeyRange;
 
 const PAGE_ROWS: usize = 32;
 
-/// Of one value. The processor sees by itself where a long one goes on, and the rows of a page have to fit into its cache.
-const PREFETCHED_LINES_MAX: usize = 16;
+/// Of a bucket with more, a search looks at only few.
+const PREFETCHED_PAGES_MAX: usize = 16;
 
 #[derive(Default)]
 pub(super) struct Rows {
@@ -83,6 +82,30 @@ impl Rows {
         Some(page.slots()[page.search(key.bytes, &self.arena).ok()?].row(&self.arena))
     }
 
+    /// What a search for each of the keys will look at. Each step is made for all of them, and finds what the one before has asked for.
+    pub(super) fn prefetch<'a>(&self, keys: impl Iterator<Item = &'a [u8]>) {
+        let (arena, keys): (_, Vec<_>) = (&self.arena, keys.map(Key::new).collect());
+        let mut buckets = Vec::with_capacity(keys.len());
+        for keys in keys.chunk_by(|one, next| one.bucket() == next.bucket()) {
+            let Some(pages) = self.buckets.get(&keys[0].bucket()) else { continue };
+            prefetch::value(pages.as_slice());
+            buckets.push((keys, pages));
+        }
+        for (keys, pages) in buckets.iter().filter(|(_, pages)| pages.len() <= PREFETCHED_PAGES_MAX) {
+            let compared = pages.iter().filter(|fenced| keys.iter().any(|key| key.head == fenced.head));
+            compared.filter_map(|fenced| fenced.from).for_each(|from| prefetch::value(arena.get(from)));
+        }
+        let mut found = Vec::with_capacity(keys.len());
+        for (keys, pages) in buckets {
+            for key in keys {
+                let page = &pages[key.page(pages, arena)].page;
+                prefetch::value(page.slots());
+                found.push((key.bytes, page));
+            }
+        }
+        found.into_iter().for_each(|(key, page)| page.prefetch_likest(key, arena));
+    }
+
     pub(super) fn insert(&mut self, row: Row<'_>) {
         let (key, arena) = (Key::new(row.0), &mut self.arena);
         let pages = self.buckets.entry(key.bucket()).or_insert_with(|| vec![Fenced::default()]);
@@ -135,8 +158,7 @@ impl Rows {
     pub(super) fn all(&self) -> impl Iterator<Item = Row<'_>> {
         self.buckets.values().flatten().flat_map(|Fenced { page, .. }| {
             let rows = page.slots().iter().map(|slot| slot.row(&self.arena));
-            let bytes = rows.clone().flat_map(|(key, value)| [key, value.unwrap_or_default()]);
-            prefetch(bytes.flat_map(|bytes| bytes.iter().copied().step_by(LINE_BYTES).take(PREFETCHED_LINES_MAX)));
+            rows.clone().flat_map(|(key, value)| [key, value.unwrap_or_default()]).for_each(prefetch::value);
             rows
         })
     }
@@ -163,6 +185,7 @@ mod tests {
         let mut pages_max = 0;
         for step in 0..12_000 {
             let (one, other) = (key(), key());
+            rows.prefetch([&one[..], &other].into_iter());
             if step / 3000 % 2 == 0 {
                 let value = below(9).checked_sub(1).map(|len| vec![step as u8; len]);
                 rows.insert((&one, value.as_deref()));

@@ -140,11 +140,10 @@ impl Summary {
         matches!(self.answer(digest), Answer::In(filter) if filter.read_ahead(digest.hash))
     }
 
-    /// For who is going to ask many files, or for many keys: see [`Filter::touch`].
-    pub(in crate::kv::lsm) fn touch(&self, digest: Digest) -> u64 {
-        match self.answer(digest) {
-            Answer::Known(_) => 0,
-            Answer::In(filter) => filter.touch(digest.hash),
+    /// For who is going to ask many files, or for many keys.
+    pub(in crate::kv::lsm) fn prefetch(&self, digest: Digest) {
+        if let Answer::In(filter) = self.answer(digest) {
+            filter.prefetch(digest.hash);
         }
     }
 }
