@@ -9,6 +9,8 @@
 //! The second question is the one that counts: a replica that is stopped acknowledges nothing, so
 //! a group that does without it then does so for ever. Group 0 is never trusted with that; this
 //! copy of it may be old.
+//!
+//! Any step may fail. What is left to do is found anew each time, from what is stored and what runs.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -77,17 +79,37 @@ fn has_founding(record: &ShardRecord, node: NodeId) -> bool {
     record.replicas.is_empty() || record.replicas.iter().any(is_it)
 }
 
+/// What is here of one shard.
+#[derive(Clone, Copy, Debug)]
+enum Found {
+    /// The replica of this generation.
+    Running(u32),
+    /// That, and nothing runs.
+    Stored(Local),
+    Unreadable,
+}
+
 /// What to do with one shard here.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Task {
     Nothing,
+    /// It is looked at again.
+    Wait,
     Start(u32),
+    /// It is here and does not run: its start, or its deletion, has failed. The group may count on it.
+    Resume,
     Retire(u32),
     /// A deletion was interrupted.
     Clear,
 }
 
-fn task(record: &ShardRecord, this: NodeId, local: Local) -> Task {
+fn task(record: &ShardRecord, this: NodeId, found: Found) -> Task {
+    let local = match found {
+        Found::Unreadable => return Task::Wait,
+        Found::Stored(Local::Replica(_)) => return Task::Resume,
+        Found::Stored(local) => local,
+        Found::Running(generation) => Local::Replica(generation),
+    };
     let mine = record.replicas.iter().find(|replica| replica.node_id == this.0);
     match (mine, local) {
         // Nothing is known of the copies yet.
@@ -134,19 +156,18 @@ impl Hosting {
         let records: Vec<ShardRecord> = self.registry.read(|table| table.shards().cloned().collect());
         let tasks = records.iter().filter(|record| record.shard_id != 0).map(|record| {
             let shard = ShardId(record.shard_id);
-            (shard, task(record, self.this, self.local(shard)))
+            (shard, task(record, self.this, self.found(shard)))
         });
         tasks.filter(|(_, task)| *task != Task::Nothing).collect()
     }
 
-    fn local(&self, shard: ShardId) -> Local {
+    fn found(&self, shard: ShardId) -> Found {
         if let Some(replica) = self.replicas.get(shard) {
-            return Local::Replica(replica.group.id().generation);
+            return Found::Running(replica.group.id().generation);
         }
-        self.host.local(shard.0.into()).unwrap_or_else(|error| {
+        self.host.local(shard.0.into()).map(Found::Stored).unwrap_or_else(|error| {
             tracing::error!(%error, "what this node has of the shard cannot be read");
-            // Nothing is done about it.
-            Local::Former(u32::MAX)
+            Found::Unreadable
         })
     }
 
@@ -154,7 +175,9 @@ impl Hosting {
     async fn carry_out(&self, shard: ShardId, task: Task) -> bool {
         let result = match task {
             Task::Nothing => Ok(true),
+            Task::Wait => Ok(false),
             Task::Start(generation) => self.start(shard, generation).await,
+            Task::Resume => self.resume(shard).await.map(|()| true),
             Task::Retire(generation) => self.retire(shard, generation).await,
             Task::Clear => self.host.delete_replica(shard.0.into(), self.ranges(shard)).await.map(|()| true),
         };
@@ -183,9 +206,13 @@ impl Hosting {
             tracing::info!(%shard, generation, "the copy of this node is deleted");
             return Ok(true);
         }
+        self.resume(shard).await.map(|()| false)
+    }
+
+    async fn resume(&self, shard: ShardId) -> Result<(), HostError> {
         let group = self.host.start_group(shard.0.into(), Vec::new(), self.ranges(shard), None).await?;
         self.replicas.insert(shard, group);
-        Ok(false)
+        Ok(())
     }
 
     /// Whether the group does without the replica; `None` when its leader does not say.
@@ -206,28 +233,39 @@ impl Hosting {
 
 #[cfg(test)]
 mod tests {
+    use super::Found::{Running, Stored};
     use super::*;
+
+    fn record(generation: u32, state: State) -> ShardRecord {
+        let replicas = vec![ReplicaRecord { node_id: 1, generation, state: state.into() }];
+        ShardRecord { replicas, ..ShardRecord::default() }
+    }
+
+    /// Either used to count as done, so that the shard went without the copy until the node was started again.
+    #[test]
+    fn a_replica_that_does_not_run_or_cannot_be_read_is_never_left_at_that() {
+        for record in [record(2, State::Incoming), record(2, State::Voter), record(3, State::Incoming)] {
+            assert_eq!(task(&record, NodeId(1), Stored(Local::Replica(2))), Task::Resume);
+            assert_eq!(task(&record, NodeId(1), Found::Unreadable), Task::Wait);
+        }
+    }
 
     #[test]
     fn a_replica_that_has_forgotten_never_comes_back() {
-        let record = |generation, state: State| ShardRecord {
-            replicas: vec![ReplicaRecord { node_id: 1, generation, state: state.into() }],
-            ..ShardRecord::default()
-        };
-        let task = |record: &ShardRecord, local| task(record, NodeId(1), local);
+        let task = |record: &ShardRecord, found| task(record, NodeId(1), found);
         let coming = record(2, State::Incoming);
-        assert_eq!(task(&coming, Local::Nothing), Task::Start(2));
-        assert_eq!(task(&coming, Local::Former(1)), Task::Start(2));
-        assert_eq!(task(&coming, Local::Ending(2)), Task::Clear);
-        assert_eq!(task(&coming, Local::Former(2)), Task::Nothing);
-        assert_eq!(task(&coming, Local::Replica(2)), Task::Nothing);
-        assert_eq!(task(&coming, Local::Replica(1)), Task::Retire(1));
+        assert_eq!(task(&coming, Stored(Local::Nothing)), Task::Start(2));
+        assert_eq!(task(&coming, Stored(Local::Former(1))), Task::Start(2));
+        assert_eq!(task(&coming, Stored(Local::Ending(2))), Task::Clear);
+        assert_eq!(task(&coming, Stored(Local::Former(2))), Task::Nothing);
+        assert_eq!(task(&coming, Running(2)), Task::Nothing);
+        assert_eq!(task(&coming, Running(1)), Task::Retire(1));
         let there = record(2, State::Voter);
-        assert_eq!(task(&there, Local::Nothing), Task::Nothing);
-        assert_eq!(task(&there, Local::Ending(1)), Task::Clear);
-        assert_eq!(task(&there, Local::Former(1)), Task::Nothing);
+        assert_eq!(task(&there, Stored(Local::Nothing)), Task::Nothing);
+        assert_eq!(task(&there, Stored(Local::Ending(1))), Task::Clear);
+        assert_eq!(task(&there, Stored(Local::Former(1))), Task::Nothing);
         let elsewhere = ShardRecord { replicas: vec![ReplicaRecord::default()], ..ShardRecord::default() };
-        assert_eq!(task(&elsewhere, Local::Replica(0)), Task::Retire(0));
-        assert_eq!(task(&ShardRecord::default(), Local::Replica(0)), Task::Nothing);
+        assert_eq!(task(&elsewhere, Running(0)), Task::Retire(0));
+        assert_eq!(task(&ShardRecord::default(), Running(0)), Task::Nothing);
     }
 }
