@@ -14,7 +14,6 @@ use storage::{KvSnapshot, Pairs, Scan, blocking};
 use tokio::sync::OwnedMutexGuard;
 
 use crate::handler::Incoming;
-use crate::keys;
 use crate::machine::{Record, Store};
 use crate::types::{Snapshot, SnapshotMeta, TypeConfig};
 
@@ -42,10 +41,9 @@ pub(crate) struct SnapshotView {
 }
 
 impl SnapshotView {
-    /// `None` when nothing is applied yet.
+    /// `None` when nothing is applied yet. Only between two steps of the state machine, whose record it takes: Raft would end of a read that fails.
     pub(crate) fn open(store: &Store) -> Result<Option<Self>, io::Error> {
-        let kv = store.kv.snapshot().map_err(io::Error::other)?;
-        let record = Record::from_bytes(kv.get(&keys::applied(store.group)).map_err(io::Error::other)?)?;
+        let (kv, record) = (store.kv.snapshot().map_err(io::Error::other)?, store.record());
         let view = Self { record, transfer: OnceLock::new(), ranges: store.ranges.clone(), kv };
         Ok(view.record.log_id.is_some().then_some(view))
     }

@@ -145,3 +145,16 @@ fn a_second_power_cut_while_recovering_is_harmless_too() {
         }
     }
 }
+
+/// A read that fails leaves the store working, and the node takes chunks until it has ended.
+#[test]
+fn what_an_unfinished_installation_needs_is_not_cleared_for_another_copy() {
+    let kv = before();
+    let store = open(&kv, u64::MAX).unwrap();
+    // The marker is there, and the replacement is half done.
+    receive_and_install(&kv, 9).unwrap_err();
+    let cleared = clear_staging(&store);
+    kv.checkpoint().unwrap();
+    assert_eq!(found(&kv), 9);
+    assert!(cleared.is_err());
+}
