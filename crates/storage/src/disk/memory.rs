@@ -11,6 +11,7 @@ use super::{Disk, DiskFile, OpenMode};
 use crate::space::{Space, Volume};
 
 /// Too many open files, on every Unix.
+const ENOMEM: i32 = 12;
 const EMFILE: i32 = 24;
 /// What the device writes as a whole or not at all.
 const SECTOR_BYTES: u64 = 512;
@@ -62,6 +63,8 @@ struct Reads {
 struct Faults {
     /// Counts down with each sync; the one that finds 1 fails.
     sync_fails_in: u64,
+    /// As [`Reads::all`] counts.
+    failing_read: Option<u64>,
     disk_full: bool,
     read_only: bool,
     handles_exhausted: bool,
@@ -194,6 +197,11 @@ impl MemoryDisk {
     /// another one prepare its next file. Run it as a task, [`crate::Wal::run_writer`].
     pub fn fail_sync(&self, nth: u64) {
         self.lock().faults.sync_fails_in = nth;
+    }
+
+    /// The read with that number (as [`MemoryDisk::reads`] counts them) fails: the machine has no memory for it.
+    pub fn fail_read(&self, number: u64) {
+        self.lock().faults.failing_read = Some(number);
     }
 
     /// While full, writes and file creation fail with `StorageFull`.
@@ -380,6 +388,9 @@ impl DiskFile for MemoryFile {
     fn read_at(&self, offset: u64, buf: &mut [u8]) -> io::Result<usize> {
         let mut inner = self.lock()?;
         inner.reads.all += 1;
+        if inner.faults.failing_read == Some(inner.reads.all) {
+            return Err(io::Error::from_raw_os_error(ENOMEM));
+        }
         inner.reads.bytes += buf.len() as u64;
         inner.reads.unannounced += u64::from(!inner.announced.remove(&(self.id, offset)));
         Ok(inner.file(self.id)?.current.read(offset, buf))

@@ -135,6 +135,50 @@ fn what_a_start_finds_in_the_page_cache_survives_a_power_cut() {
     }
 }
 
+/// One read fails, so the second try does not.
+fn tried_again<T>(failed: &mut u64, read: impl Fn() -> Result<T, KvError>) -> T {
+    read().unwrap_or_else(|error| {
+        assert!(matches!(error, KvError::Busy(_)), "{error}");
+        *failed += 1;
+        read().unwrap()
+    })
+}
+
+/// How often it was told of a failure.
+fn live_and_read(disk: &MemoryDisk) -> u64 {
+    let (mut random, mut state, mut failed) = (Random::new(5), State::new(), 0);
+    for _ in 0..2 {
+        let kv = tried_again(&mut failed, || LsmKv::open(Arc::new(disk.clone()), CONFIG));
+        for _ in 0..6 {
+            let batch = Batch { ops: (0..3).flat_map(|_| batch(&mut random).ops).collect() };
+            apply(&mut state, &batch);
+            kv.write(batch).and_then(|()| kv.checkpoint()).unwrap();
+            for key in (0..KEYS).map(|number| Bytes::from(format!("key-{number:02}"))) {
+                assert!(tried_again(&mut failed, || kv.get(&key)).as_ref() == state.get(&key), "{key:?}");
+            }
+            let all = Scan::prefix(Bytes::new(), usize::MAX);
+            assert!(tried_again(&mut failed, || kv.scan(&all)).into_iter().eq(state.clone()));
+        }
+    }
+    assert!(disk.list().unwrap().iter().filter(|name| name.ends_with(".sst")).count() < 12, "some were merged");
+    failed
+}
+
+#[test]
+fn a_read_that_fails_is_told_or_made_again_and_changes_nothing() {
+    let whole = MemoryDisk::new();
+    assert_eq!(live_and_read(&whole), 0);
+    let (mut tried, mut told) = (0, 0);
+    // All would take minutes.
+    for number in (1..=whole.reads()).step_by(19) {
+        let disk = MemoryDisk::new();
+        disk.fail_read(number);
+        (tried, told) = (tried + 1, told + live_and_read(&disk));
+    }
+    // The others are those of merges and of their surveys.
+    assert!(0 < told && told < tried, "{told} of {tried}");
+}
+
 #[test]
 fn a_full_disk_stops_merges_but_not_the_store() {
     let disk = MemoryDisk::new();

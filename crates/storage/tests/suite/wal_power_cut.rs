@@ -126,6 +126,36 @@ fn what_a_start_finds_in_the_page_cache_survives_a_power_cut() {
     }
 }
 
+/// Not of a start, which could take it for a torn end, nor of the cleaning, which could take it for an entry that is gone.
+#[test]
+fn no_read_that_fails_loses_anything() {
+    let (mut stopped, mut refused) = (0, 0);
+    for seed in 0..4 {
+        let live = |disk: &MemoryDisk| run(disk, &Model::default(), &mut Random::new(seed), 150);
+        let undisturbed = MemoryDisk::new();
+        let whole = live(&undisturbed);
+        for number in 1..=undisturbed.reads() {
+            let disk = MemoryDisk::new();
+            disk.fail_read(number);
+            let first = live(&disk);
+            stopped += u64::from(!first.failures.is_empty());
+            recovered(&disk, &first, &format!("seed {seed}, read {number}"));
+        }
+        for number in undisturbed.reads() + 1.. {
+            let disk = undisturbed.copy();
+            disk.fail_read(number);
+            let Err(error) = Wal::open(Arc::new(disk.clone()), small_config()) else {
+                assert!(disk.reads() < number, "seed {seed}: a start went on without read {number}");
+                break;
+            };
+            assert!(matches!(error, WalError::Io { .. }), "{error}");
+            refused += 1;
+            recovered(&disk, &whole, &format!("seed {seed}, read {number} of a start"));
+        }
+    }
+    assert!(stopped > 0 && refused > 0, "{stopped} logs have stopped, and {refused} starts");
+}
+
 #[test]
 fn a_failed_sync_or_write_stops_the_log_for_good() {
     for seed in 0..4 {
