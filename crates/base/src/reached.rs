@@ -105,6 +105,8 @@ moments! {
     StateSyncFailed,
     /// A disk lost its power while its node started.
     StartCut,
+    /// A read of the state failed for want of handles or memory.
+    ReadFailed,
 }
 
 impl Reached {

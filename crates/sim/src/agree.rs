@@ -20,7 +20,7 @@ const APPLIED: u8 = 0xFF;
 /// copy has no rows.
 pub(crate) fn settle(
     sim: &mut turmoil::Sim<'_>,
-    machines: &Machines,
+    machines: &mut Machines,
     record: &Record,
     patience: Duration,
 ) -> Result<(), String> {
@@ -28,6 +28,7 @@ pub(crate) fn settle(
     loop {
         for _ in 0..100 {
             step(sim)?;
+            machines.supervise(sim);
         }
         let Some(disagreement) = (1..=SHARDS).find_map(|shard| disagreement(ShardId(shard), machines, record)) else {
             return Ok(());

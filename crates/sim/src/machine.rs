@@ -14,6 +14,7 @@ use crate::clock::MachineClock;
 use crate::nemesis::{Fault, LATENCY_MAX};
 use crate::node::{RESERVE_BYTES, wal_config};
 use crate::run::node_name;
+use crate::shortage::Shortage;
 use crate::state::State;
 
 /// Where a node keeps with whom its cluster was founded.
@@ -34,6 +35,9 @@ pub(crate) struct Machine {
     pub(crate) disk: MemoryDisk,
     pub(crate) state: State,
     pub(crate) clock: MachineClock,
+    pub(crate) shortage: Shortage,
+    /// Its process has ended of the shortage, and nothing else keeps it down.
+    pub(crate) waits_for_reads: Rc<Cell<bool>>,
     pub(crate) has_decayed: Rc<Cell<bool>>,
     /// Its disk was lost: what came back in its place must stay out.
     pub(crate) is_wiped: Rc<Cell<bool>>,
@@ -53,6 +57,8 @@ impl Machine {
             disk,
             state: State::new(seed),
             clock: MachineClock::new(seed, node),
+            shortage: Shortage::default(),
+            waits_for_reads: Rc::default(),
             has_decayed: Rc::default(),
             is_wiped: Rc::default(),
             end: Arc::default(),
@@ -104,6 +110,9 @@ impl Machines {
     }
 
     pub(crate) fn strike(&mut self, sim: &mut turmoil::Sim<'_>, fault: Fault) {
+        if let Fault::PowerCut(node) | Fault::Kill(node) | Fault::Start(node) | Fault::Wipe(node) = fault {
+            self.all[node].waits_for_reads.set(false);
+        }
         match fault {
             Fault::PowerCut(node) => {
                 sim.crash(node_name(node));
@@ -143,6 +152,8 @@ impl Machines {
                 let disk = machine.state.disk().filter(|_| is_of_state).unwrap_or(&machine.disk);
                 disk.stop_after_writes(disk.writes() + self.rng.random_range(1..=START_WRITES));
             }
+            Fault::FailReads(node) => self.all[node].shortage.begin(StdRng::from_rng(&mut self.rng)),
+            Fault::AllowReads(node) => self.all[node].shortage.end(),
             Fault::FillDisk(node) => {
                 let disk = &self.all[node].disk;
                 disk.set_capacity(Some(disk.used() + self.rng.next_u64() % (RESERVE_BYTES * 3 / 2)));
@@ -154,6 +165,15 @@ impl Machines {
             }
             Fault::Clock(node, ahead) => self.all[node].clock.set_ahead(ahead),
             fault => self.cut(sim, fault),
+        }
+    }
+
+    /// Starts the nodes again that have ended of a shortage which is over.
+    pub(crate) fn supervise(&mut self, sim: &mut turmoil::Sim<'_>) {
+        for node in 0..self.all.len() {
+            if self.all[node].waits_for_reads.get() && self.all[node].shortage.is_over() {
+                self.strike(sim, Fault::Start(node));
+            }
         }
     }
 

@@ -22,6 +22,7 @@ mod record;
 mod recording;
 mod run;
 mod seeds;
+mod shortage;
 mod shrink;
 mod state;
 mod users;

@@ -68,6 +68,8 @@ pub(crate) enum Kind {
     /// The power of a node is cut for so long, and a bit of what it had stored is another one then. Where
     /// that matters, the node must refuse to go on.
     Decay,
+    /// Some reads of the state fail. A node must go on, unless it starts or installs a copy: then it is started again afterwards.
+    FailReads,
 }
 
 /// One thing that goes wrong, and right again.
@@ -96,6 +98,8 @@ pub(crate) enum Fault {
     FailSomeSync(usize),
     /// A disk takes a few more writes, and then none until the power is cut.
     Brownout(usize),
+    FailReads(usize),
+    AllowReads(usize),
     FillDisk(usize),
     FreeDisk(usize),
     /// Nanoseconds; `None`: as the machine was bought.
@@ -136,6 +140,8 @@ const PAUSE_MILLIS: std::ops::Range<u64> = 150..2_500;
 const LOSE_AT_MILLIS: std::ops::Range<u64> = 3_000..12_000;
 /// Another kind than those that are drawn is on in so many runs.
 const ON: f64 = 0.7;
+/// In so many runs.
+const READS_FAIL: f64 = 0.5;
 
 impl Kind {
     /// How often it comes, compared with others.
@@ -143,7 +149,7 @@ impl Kind {
         match self {
             Self::PowerCut | Self::Maroon => 4,
             Self::Isolate | Self::Drain | Self::Kill | Self::Usurp => 2,
-            Self::LoseDisk | Self::Decay => 0,
+            Self::LoseDisk | Self::Decay | Self::FailReads => 0,
             _ => 1,
         }
     }
@@ -167,6 +173,7 @@ impl Kind {
             Self::Usurp => (800..1_200, 300..1_500),
             Self::ClockAhead | Self::ClockBehind => (300..8_000, 10..1_500),
             Self::LoseDisk => (1_000..3_000, 1_500..5_000),
+            Self::FailReads => (500..8_000, 0..1),
         }
     }
 
@@ -242,6 +249,7 @@ impl Trouble {
             Kind::SlowDisk => {
                 vec![(at, Fault::SyncLatency(node, Some(then))), (healed_at, Fault::SyncLatency(node, None))]
             }
+            Kind::FailReads => vec![(at, Fault::FailReads(node)), (healed_at, Fault::AllowReads(node))],
             Kind::Cut => linked(Fault::Cut(node, other)),
             Kind::CutOneWay => linked(Fault::CutOneWay(node, other)),
             Kind::Hold => linked(Fault::Hold(node, other)),
@@ -304,7 +312,8 @@ fn third(one: usize, other: usize) -> usize {
 /// What goes wrong in the run of a seed. Only founders lose their disks, and one of them at most.
 pub(crate) fn plan(seed: u64, nodes: usize, founders: usize) -> Vec<Trouble> {
     let mut rng = StdRng::seed_from_u64(seed ^ 0x6e65_6d65_7369_7321);
-    let kinds: Vec<Kind> = Kind::value_variants().iter().copied().filter(|_| rng.random_bool(ON)).collect();
+    let kinds = Kind::value_variants().iter().copied().filter(|kind| *kind != Kind::FailReads);
+    let kinds: Vec<Kind> = kinds.filter(|_| rng.random_bool(ON)).collect();
     let mut lost = lost_disk(seed, founders);
     let mut troubles: Vec<Trouble> = Vec::new();
     // When each node will be up again.
@@ -343,7 +352,19 @@ pub(crate) fn plan(seed: u64, nodes: usize, founders: usize) -> Vec<Trouble> {
         }
         now += Duration::from_millis(rng.random_range(PAUSE_MILLIS));
     }
+    troubles.extend(failing_reads(seed, nodes));
     troubles
+}
+
+/// They come beside the others, since a node reads most when it has just started or begun to lead.
+fn failing_reads(seed: u64, nodes: usize) -> Vec<Trouble> {
+    let mut rng = StdRng::seed_from_u64(seed ^ 0x7368_6f72_7461_6765);
+    let count = if rng.random_bool(READS_FAIL) { rng.random_range(1..=2 * nodes) } else { 0 };
+    let draw = |_| {
+        let (at, node) = (rng.random_range(0..CHAOS.as_millis() as u64), rng.random_range(0..nodes));
+        Trouble::draw(&mut rng, Duration::from_millis(at), Kind::FailReads, node, node)
+    };
+    (0..count).map(draw).collect()
 }
 
 /// Not in every run: the one that is wiped stays away for the rest of it.

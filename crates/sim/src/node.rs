@@ -20,12 +20,15 @@ use crate::moves::Moves;
 use crate::net::SimNet;
 use crate::record::{Event, Record};
 use crate::run::{FOUNDERS, GRPC_PORT, node_name};
+use crate::shortage::Shortage;
 use crate::state;
 
 const PEER_PORT: u16 = 7234;
 pub(crate) const SHARDS: u32 = 2;
 /// Between two proofs of leadership that are asked for.
 const DOUBT_PAUSE: Duration = Duration::from_millis(40);
+/// From a failure to the end of its process.
+const ENDING_MAX: Duration = Duration::from_secs(2);
 /// Of each shard, as far as there are nodes.
 pub(crate) const COPIES: usize = 3;
 /// Small, so that a short run crosses segments and checkpoints.
@@ -62,50 +65,33 @@ impl Life {
         let options = options(seed, index, life, moves).await;
         let entropy = SeededEntropy::new(seed ^ ((index as u64 + 1) << 48) ^ life);
         let listener = base::Net::listen(&SimNet, &format!("0.0.0.0:{GRPC_PORT}")).await?;
+        let may_leave = moves.and_then(|moves| moves.leaves).is_some_and(|(leaver, _)| leaver == index);
         let started = async { assembly::start(options, seams(&machine, entropy, seed, index)?).await };
         let running = match started.await {
             Ok(running) => running,
             Err(error) if matches!(error.downcast_ref(), Some(cluster::NodeError::Refused(_))) => {
                 record.trace(&format!("{} ends: {error:#}", node_name(index)));
-                check_refusal(&machine, &format!("{error:#}"))?;
+                check_refusal(&machine, may_leave, &format!("{error:#}"))?;
                 record.leave(index);
                 // The machine lives on and refuses connections.
                 drop(listener);
                 return std::future::pending().await;
             }
-            Err(error)
-                if machine.has_decayed.get()
-                    && matches!(error.downcast_ref(), Some(PairError::Wal(WalError::Corrupt { .. }))) =>
-            {
-                record.trace(&format!("{} stays away: {error:#}", node_name(index)));
-                record.leave(index);
-                return Ok(());
-            }
-            Err(error) if format!("{error:#}").contains(MemoryDisk::POWER_OFF) => {
-                record.trace(&format!("{} stops: {error:#}", node_name(index)));
-                Reached::StartCut.note();
-                return Ok(());
-            }
-            // The trouble of a disk struck at the start.
-            Err(error)
-                if matches!(error.downcast_ref(), Some(PairError::Wal(WalError::Io { .. })))
-                    || format!("{error:#}").contains(MemoryDisk::FAILED_SYNC) =>
-            {
-                record.trace(&format!("{} stops: {error:#}", node_name(index)));
-                return Ok(());
-            }
-            Err(error) => return Err(format!("{error:#}").into()),
+            Err(error) => return Ok(check_failed_start(&error, &machine, index, &record)?),
         };
         let (ending, closed) = (machine.ending(), CancellationToken::new());
         let served = running.serve(listener, None, closed.clone());
         tokio::select! {
             biased;
             served = served => served.map_err(|error| format!("{error:#}"))?,
-            reason = running.failed() => {
+            reason = failed(&running, seed ^ life) => {
                 record.trace(&format!("{} stops: {reason}", node_name(index)));
                 if let Failed::Refused(reason) = reason {
-                    check_refusal(&machine, &reason)?;
+                    check_refusal(&machine, may_leave, &reason)?;
                     record.leave(index);
+                } else if reason.to_string().contains(Shortage::REASON) {
+                    check_shortage(&reason.to_string())?;
+                    machine.waits_for_reads.set(true);
                 } else if machine.state.has_failed() {
                     Reached::StateSyncFailed.note();
                 }
@@ -123,10 +109,40 @@ impl Life {
     }
 }
 
+/// Only for what was done to its machine may a node not start.
+fn check_failed_start(error: &anyhow::Error, machine: &Machine, index: usize, record: &Record) -> Result<(), String> {
+    let (text, of_pair) = (format!("{error:#}"), error.downcast_ref());
+    record.trace(&format!("{} cannot start: {text}", node_name(index)));
+    if machine.has_decayed.get() && matches!(of_pair, Some(PairError::Wal(WalError::Corrupt { .. }))) {
+        record.leave(index);
+    } else if text.contains(MemoryDisk::POWER_OFF) {
+        Reached::StartCut.note();
+    } else if text.contains(Shortage::REASON) {
+        machine.waits_for_reads.set(true);
+    } else if !matches!(of_pair, Some(PairError::Wal(WalError::Io { .. }))) && !text.contains(MemoryDisk::FAILED_SYNC) {
+        return Err(text);
+    }
+    Ok(())
+}
+
+/// Half of the processes take a while to end, as one does that is just leaving. What they do meanwhile must not matter.
+async fn failed(running: &Running, seed: u64) -> Failed {
+    let (reason, mut rng) = (running.failed().await, StdRng::seed_from_u64(seed));
+    if matches!(reason, Failed::Storage(_)) && rng.random_bool(0.5) {
+        tokio::time::sleep(rng.random_range(Duration::ZERO..ENDING_MAX)).await;
+    }
+    reason
+}
+
 /// A node that is refused stays away, and the others would most often get by without it.
-fn check_refusal(machine: &Machine, reason: &str) -> Result<(), String> {
-    let is_due = machine.is_wiped.get() || machine.has_decayed.get() || reason.contains("was removed from the cluster");
+fn check_refusal(machine: &Machine, may_leave: bool, reason: &str) -> Result<(), String> {
+    let is_due = machine.is_wiped.get() || may_leave && reason.contains("was removed from the cluster");
     if is_due { Ok(()) } else { Err(format!("a node with all its data was refused: {reason}")) }
+}
+
+/// Only amid the installation of a copy may a node end of a read: its next start finishes that.
+fn check_shortage(reason: &str) -> Result<(), String> {
+    if reason.contains("when Write Snapshot") { Ok(()) } else { Err(format!("a node ended of a shortage: {reason}")) }
 }
 
 fn seams(machine: &Machine, entropy: SeededEntropy, seed: u64, index: usize) -> Result<Seams, KvError> {
@@ -136,7 +152,7 @@ fn seams(machine: &Machine, entropy: SeededEntropy, seed: u64, index: usize) -> 
         entropy: Arc::new(entropy),
         volumes: vec![Arc::new(machine.disk.clone())],
         disk: Arc::new(machine.disk.clone()),
-        kv: state::slow(machine.state.open()?, seed, index),
+        kv: machine.shortage.around(state::slow(machine.state.open()?, seed, index)),
         wal: wal_config(),
         writer: Writer::Task,
         archives: Default::default(),

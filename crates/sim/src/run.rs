@@ -122,6 +122,7 @@ fn simulate(case: &Case, record: &Record) -> Result<(), String> {
         for node in record.take_ended() {
             sim.crash(node_name(node));
         }
+        machines.supervise(&mut sim);
         if sim.elapsed() >= compared_at + COMPARISON {
             compared_at = sim.elapsed();
             agree::compare(&machines)?;
@@ -133,7 +134,7 @@ fn simulate(case: &Case, record: &Record) -> Result<(), String> {
                 counts.wiped += machines.all.iter().filter(|machine| machine.is_wiped.get()).count() as u64
             });
             let patience = if case.moves.is_some() { SETTLEMENT } else { AGREEMENT };
-            return agree::settle(&mut sim, &machines, record, patience);
+            return agree::settle(&mut sim, &mut machines, record, patience);
         }
         if sim.elapsed() > CHAOS + LIVENESS {
             return Err(format!("liveness violated: not everything is complete {LIVENESS:?} after the healing"));
