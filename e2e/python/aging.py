@@ -25,7 +25,7 @@ from statistics import median
 
 from loads import SECONDS, WINDOW, bench, bench_command, in_short_turns, new_node, on_new_node
 from processes import peak_bytes, resident_bytes, settle, written_bytes
-from servers import DevServer, free_port
+from servers import Wrapped, free_port
 from turns import OF_SHORT_TURNS, compare, tell
 
 WORK = ["-c", "400", "--verify-max", "0"]
@@ -54,11 +54,11 @@ def histories(count: int) -> list[str]:
 
 
 def clock_put_forward(seconds: float) -> list[str]:
-    """The environment of a server for which it is so much later."""
+    """To be put before a program for which it is so much later."""
     # The program `faketime` would stand between us and the server. It knows where its library is.
     library = subprocess.run(["faketime", "-m", "now", "printenv", "LD_PRELOAD"], stdout=subprocess.PIPE, text=True, check=True).stdout.strip()
     # The threads of the allocator never sleep by a false clock.
-    return [f"LD_PRELOAD={library}", f"FAKETIME={seconds:+.0f}", "FAKETIME_DONT_FAKE_MONOTONIC=1", "_RJEM_MALLOC_CONF=background_thread:false"]
+    return ["env", f"LD_PRELOAD={library}", f"FAKETIME={seconds:+.0f}", "FAKETIME_DONT_FAKE_MONOTONIC=1", "_RJEM_MALLOC_CONF=background_thread:false"]
 
 
 def tasks_done(metrics_port: int, operation: str) -> float:
@@ -67,16 +67,12 @@ def tasks_done(metrics_port: int, operation: str) -> float:
     return sum(float(line.split()[-1]) for line in lines if line.startswith("task_requests") and f'"{operation}"' in line)
 
 
-class Full(DevServer):
+class Full(Wrapped):
     def __init__(self, binary: str, data: str, pairs: int, *options: str) -> None:
         self.http = free_port()
         self.pairs = pairs
         self.options_of_new = options
-        self.environment: list[str] = []
-        super().__init__(binary, data=data, options=("--headless", "--http-port", str(self.http), *options))
-
-    def command(self) -> list[str]:
-        return ["env", *self.environment, *super().command()]
+        super().__init__(binary, data, [], ("--http-port", str(self.http), *options))
 
     def bench(self, load: list[str]) -> dict:
         return bench(self.binary, self, load)
@@ -123,7 +119,7 @@ class Full(DevServer):
 
     def tell_timers(self, title: str) -> None:
         # The worker needs the same clock.
-        command = ["env", *self.environment, *bench_command(self.binary, self, exactly(PROBES, "timers", PROBES))]
+        command = [*self.around, *bench_command(self.binary, self, exactly(PROBES, "timers", PROBES))]
         late = json.loads(subprocess.check_output(command))["timer_fired_late_ms"]["max"]
         print(f"{title}: timers were dated at most {late:.0f} ms late, and {self.executions():,} executions left after them", flush=True)
 
@@ -152,9 +148,9 @@ class Full(DevServer):
         seconds, used = settle(self.pids)
         print(f"{title}: quiet after {seconds} s, and {used:.1f} s of CPU", flush=True)
 
-    def restart(self, *environment: str) -> float:
+    def restart(self, *around: str) -> float:
         """Seconds from a kill until workflows with an activity are done."""
-        self.environment = list(environment)
+        self.around = list(around)
         begun = time.monotonic()
         self.kill()
         self.start()

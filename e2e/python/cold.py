@@ -94,7 +94,7 @@ def run(row: str, store: Store, is_cold: bool) -> dict:
         # What is not written yet cannot be dropped.
         os.sync()
         if row != "read":
-            node.environment = clock_put_forward(RETENTION_SECONDS + (store.begun - time.time() if row == "removed" else 0))
+            node.around = clock_put_forward(RETENTION_SECONDS + (store.begun - time.time() if row == "removed" else 0))
         with node:
             node.probe()
             if row == "read":

@@ -108,7 +108,7 @@ ROWS = {
 def fill(flood: Flood, binary: str, server: str, data: str) -> str:
     """Yesterday. Each run gets a copy."""
     node = Node(server, data)
-    node.environment = clock_put_forward(-DAY_SECONDS)
+    node.around = clock_put_forward(-DAY_SECONDS)
     with node:
         flood.fill(binary, node)
     return data

@@ -54,7 +54,7 @@ def takes_work(node: Full) -> bool:
 
 def start_later(node: Full, days: float) -> None:
     node.stop()
-    node.environment = clock_put_forward(days * DAY_SECONDS)
+    node.around = clock_put_forward(days * DAY_SECONDS)
     node.start()
     settle(node.pids)
 

@@ -28,10 +28,10 @@ import ending
 from copies import new_copy
 from loads import WARMUP_SECONDS, bench_command
 from processes import exact_cpu_seconds, peak_bytes, settle
-from servers import DevServer
+from servers import DevServer, Wrapped
 from turns import command_line, take_turns, tell
 
-OPTIONS = ("--headless", "--log-level", "error")
+OPTIONS = ("--log-level", "error")
 CONNECTIONS = 8
 PATIENCE = timedelta(seconds=120)
 # The crowd comes within so many seconds, and so is not at the same segment all the time.
@@ -63,13 +63,9 @@ ROWS = {
 }
 
 
-class SmallServer(DevServer):
-    """It reads the size of the memory in the file `meminfo`, and so has a smaller cache. Nothing holds it to that."""
-
-    meminfo = ""
-
-    def command(self) -> list[str]:
-        return ["unshare", "--mount", "--map-root-user", "sh", "-c", 'mount --bind "$0" /proc/meminfo && exec "$@"', self.meminfo, *super().command()]
+def told_of_memory(meminfo: str) -> list[str]:
+    """To be put before a server. It reads the size of the memory in that file, and so has a smaller cache. Nothing holds it to that."""
+    return ["unshare", "--mount", "--map-root-user", "sh", "-c", 'mount --bind "$0" /proc/meminfo && exec "$@"', meminfo]
 
 
 async def meanwhile(answers: asyncio.Future, call: Callable[[], Awaitable]) -> list[float]:
@@ -130,10 +126,10 @@ async def measure(node: DevServer, row: Row) -> dict:
 def run(filled: str, binary: str, row: Row) -> dict:
     with tempfile.TemporaryDirectory(prefix="perpetuo-searchers-") as data, tempfile.NamedTemporaryFile("w") as meminfo:
         shutil.copytree(filled, data, dirs_exist_ok=True)
-        node = (SmallServer if row.memory_bytes else DevServer)(new_copy(binary), data=data, options=OPTIONS)
+        node = Wrapped(new_copy(binary), data, [], OPTIONS)
         if row.memory_bytes:
             print(f"MemTotal: {row.memory_bytes >> 10} kB", file=meminfo, flush=True)
-            node.meminfo = meminfo.name
+            node.around = told_of_memory(meminfo.name)
         with node:
             # Else a signal would wait for the copy to reach the disk.
             os.sync()
@@ -150,7 +146,7 @@ def main() -> None:
     binary, pairs, before, rows = command_line(__doc__, list(ROWS))
     for store, titles in groupby(rows, lambda title: ROWS[title].store):
         with tempfile.TemporaryDirectory(prefix="perpetuo-searchers-") as filled:
-            with DevServer(before or binary, data=filled, options=OPTIONS) as node:
+            with Wrapped(before or binary, filled, [], OPTIONS) as node:
                 asyncio.run(fill(node, store))
                 settle(node.pids)
                 node.stop()

@@ -104,7 +104,7 @@ class DevServer:
 
 
 class Wrapped(DevServer):
-    """A server that runs inside of another program."""
+    """A server that is started by way of another program, unless `around` is empty."""
 
     def __init__(self, binary: str, data: str, around: list[str], options: tuple[str, ...] = ()) -> None:
         super().__init__(binary, data=data, options=("--headless", *options))
