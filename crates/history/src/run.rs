@@ -1,6 +1,5 @@
 //! How a workflow and one of its runs are addressed inside a shard.
 
-use std::borrow::Borrow;
 use std::cmp::Ordering;
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -75,10 +74,10 @@ impl RunHash {
     }
 }
 
-/// Only for guesses: by it a map finds some key with the hash, and has not looked at its ids.
-impl Borrow<RunHash> for RunKey {
-    fn borrow(&self) -> &RunHash {
-        &self.hash
+/// By it a map finds some key with the hash, and has not looked at its ids.
+impl hashbrown::Equivalent<RunKey> for RunHash {
+    fn equivalent(&self, run: &RunKey) -> bool {
+        *self == run.hash
     }
 }
 

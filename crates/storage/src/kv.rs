@@ -41,14 +41,6 @@ pub enum Op {
     },
 }
 
-impl Op {
-    /// Of a range, the first.
-    fn key(&self) -> &[u8] {
-        let (Self::Put { key, .. } | Self::Delete { key } | Self::DeleteRange { start: key, .. }) = self;
-        key
-    }
-}
-
 /// Writes that become visible together, in order.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Batch {

@@ -166,7 +166,7 @@ pub(super) struct Cache {
     cold_runs_max: usize,
     bytes_max: usize,
     /// Boxed: entries are large, and a map that grows moves all of them.
-    runs: foldhash::HashMap<RunKey, Box<Entry>>,
+    runs: hashbrown::HashMap<RunKey, Box<Entry>, foldhash::fast::RandomState>,
     /// Those that came first go first, unless they were used meanwhile.
     order: BTreeMap<u64, RunKey>,
     bytes: usize,
@@ -190,7 +190,7 @@ impl Cache {
             runs_max: config.cache_runs_max,
             cold_runs_max: config.cache_cold_runs_max,
             bytes_max: config.cache_bytes_max,
-            runs: HashMap::default(),
+            runs: hashbrown::HashMap::default(),
             order: BTreeMap::new(),
             bytes: 0,
             share: budget.share(),

@@ -3,6 +3,7 @@
 use api::internal::history_request::Request;
 use api::internal::{ActivityTaskToken, HistoryRequest, TaskRef, WorkflowTaskToken};
 use execution::workflow::State;
+use smallvec::SmallVec;
 
 use super::cache::Cache;
 use super::input::Input;
@@ -14,8 +15,8 @@ const INPUTS_MAX: usize = 64;
 pub(super) fn prefetch(pulled: &[Input], cache: &Cache) {
     let requests = pulled.iter().rev().take(INPUTS_MAX).map(|input| &*input.ask.request);
     requests.clone().for_each(prefetch::value);
-    let run_ids: Vec<_> = requests.filter_map(prefetch_parts).collect();
-    let runs: Vec<_> = run_ids.into_iter().filter_map(|run_id| cache.guess(run_id)).collect();
+    let run_ids: SmallVec<[_; INPUTS_MAX]> = requests.filter_map(prefetch_parts).collect();
+    let runs: SmallVec<[_; INPUTS_MAX]> = run_ids.iter().filter_map(|run_id| cache.guess(run_id)).collect();
     for &(run, entry) in &runs {
         prefetch::value(&**run);
         prefetch::value(entry);

@@ -30,7 +30,7 @@ mod survey;
 mod throttle;
 
 use std::io;
-use std::ops::{Bound, Range};
+use std::ops::Bound;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::sync::{
@@ -98,8 +98,6 @@ const LOOK_UP_BYTES: usize = 1 << 20;
 const ROOM_INTERVAL: Duration = Duration::from_secs(1);
 /// Deletions of the active memtable that are copied at first, beside the rows that a page needs.
 const PAGE_SLACK_ROWS: usize = 32;
-/// Of a batch, at once. Fewer are of one or two steps, whose rows are side by side.
-const PREFETCHED_OPS: Range<usize> = 16..64;
 
 /// The state in sorted files on a [`Disk`].
 pub struct LsmKv {
@@ -263,10 +261,7 @@ impl Kv for LsmKv {
             state.batches += 1;
             state.version.prefetch(&deleted);
             let mut deleted = deleted.iter();
-            for (at, op) in batch.ops.iter().enumerate() {
-                if at.is_multiple_of(PREFETCHED_OPS.end) && batch.ops.len() - at >= PREFETCHED_OPS.start {
-                    state.active.rows().prefetch(batch.ops[at..].iter().take(PREFETCHED_OPS.end).map(Op::key));
-                }
+            for op in &batch.ops {
                 if let Op::DeleteRange { start, end } = op
                     && start < end
                     && state.active.holds_many(start, end)

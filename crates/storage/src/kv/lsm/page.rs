@@ -75,13 +75,6 @@ impl Page {
         Err(Gap { at, branch, is_neighbour_behind })
     }
 
-    /// The key that a search will look at.
-    pub(super) fn prefetch_likest(&self, key: &[u8], arena: &Arena) {
-        if let Some(slot) = self.slots.get(self.likest(key)) {
-            prefetch::value(arena.get(slot.key));
-        }
-    }
-
     /// No other key here has more of its beginning in common with this one.
     fn likest(&self, key: &[u8]) -> usize {
         // Deeper branches behind one that was not taken grow from it.

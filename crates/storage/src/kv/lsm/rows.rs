@@ -16,9 +16,6 @@ use crate::kv::KeyRange;
 
 const PAGE_ROWS: usize = 32;
 
-/// Of a bucket with more, a search looks at only few.
-const PREFETCHED_PAGES_MAX: usize = 16;
-
 #[derive(Default)]
 pub(super) struct Rows {
     /// No bucket and no page is empty.
@@ -80,30 +77,6 @@ impl Rows {
         let pages = self.buckets.get(&key.bucket())?;
         let page = &pages[key.page(pages, &self.arena)].page;
         Some(page.slots()[page.search(key.bytes, &self.arena).ok()?].row(&self.arena))
-    }
-
-    /// What a search for each of the keys will look at. Each step is made for all of them, and finds what the one before has asked for.
-    pub(super) fn prefetch<'a>(&self, keys: impl Iterator<Item = &'a [u8]>) {
-        let (arena, keys): (_, Vec<_>) = (&self.arena, keys.map(Key::new).collect());
-        let mut buckets = Vec::with_capacity(keys.len());
-        for keys in keys.chunk_by(|one, next| one.bucket() == next.bucket()) {
-            let Some(pages) = self.buckets.get(&keys[0].bucket()) else { continue };
-            prefetch::value(pages.as_slice());
-            buckets.push((keys, pages));
-        }
-        for (keys, pages) in buckets.iter().filter(|(_, pages)| pages.len() <= PREFETCHED_PAGES_MAX) {
-            let compared = pages.iter().filter(|fenced| keys.iter().any(|key| key.head == fenced.head));
-            compared.filter_map(|fenced| fenced.from).for_each(|from| prefetch::value(arena.get(from)));
-        }
-        let mut found = Vec::with_capacity(keys.len());
-        for (keys, pages) in buckets {
-            for key in keys {
-                let page = &pages[key.page(pages, arena)].page;
-                prefetch::value(page.slots());
-                found.push((key.bytes, page));
-            }
-        }
-        found.into_iter().for_each(|(key, page)| page.prefetch_likest(key, arena));
     }
 
     pub(super) fn insert(&mut self, row: Row<'_>) {
@@ -185,7 +158,6 @@ mod tests {
         let mut pages_max = 0;
         for step in 0..12_000 {
             let (one, other) = (key(), key());
-            rows.prefetch([&one[..], &other].into_iter());
             if step / 3000 % 2 == 0 {
                 let value = below(9).checked_sub(1).map(|len| vec![step as u8; len]);
                 rows.insert((&one, value.as_deref()));
