@@ -84,7 +84,7 @@ fn has_founding(record: &ShardRecord, node: NodeId) -> bool {
 enum Found {
     /// The replica of this generation.
     Running(u32),
-    /// That, and nothing runs.
+    /// No replica runs.
     Stored(Local),
     Unreadable,
 }

@@ -118,7 +118,7 @@ fn copy_staging(store: &Store, mut observed: Option<&mut Batch>) -> Result<(), i
     }
 }
 
-/// Fails after an installation that has: the old state is gone, and the next start needs what is staged.
+/// Refused while an installation is unfinished: the old state is gone, and the next start needs what is staged.
 pub(crate) fn clear_staging(store: &Store) -> Result<(), io::Error> {
     let (start, end) = keys::staging_range(store.group);
     let is_clear = store.kv.scan(&Scan::range(start, end, 1).without_values()).map_err(io::Error::other)?.is_empty();

@@ -41,7 +41,7 @@ pub(crate) struct SnapshotView {
 }
 
 impl SnapshotView {
-    /// `None` when nothing is applied yet. Only between two steps of the state machine, whose record it takes: Raft would end of a read that fails.
+    /// `None` when nothing is applied yet. Only between two steps of the state machine, whose record it takes from memory: a read that fails would end Raft.
     pub(crate) fn open(store: &Store) -> Result<Option<Self>, io::Error> {
         let (kv, record) = (store.kv.snapshot().map_err(io::Error::other)?, store.record());
         let view = Self { record, transfer: OnceLock::new(), ranges: store.ranges.clone(), kv };

@@ -312,6 +312,7 @@ fn third(one: usize, other: usize) -> usize {
 /// What goes wrong in the run of a seed. Only founders lose their disks, and one of them at most.
 pub(crate) fn plan(seed: u64, nodes: usize, founders: usize) -> Vec<Trouble> {
     let mut rng = StdRng::seed_from_u64(seed ^ 0x6e65_6d65_7369_7321);
+    // That one is drawn apart.
     let kinds = Kind::value_variants().iter().copied().filter(|kind| *kind != Kind::FailReads);
     let kinds: Vec<Kind> = kinds.filter(|_| rng.random_bool(ON)).collect();
     let mut lost = lost_disk(seed, founders);
