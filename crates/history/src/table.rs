@@ -11,6 +11,7 @@
 //! BATCH     ns, job id, row key                -> a row of execution::batch::State
 //! EXPIRED   ns, workflow id, run id            -> empty
 //! RETENTION fire time, ns, workflow id, run id -> empty
+//! RECLAIMED (one row in a shard)               -> ids of the namespaces that were deleted last
 //! ```
 //!
 //! In TIMER, PENDING and VISIBLE a schedule or a batch job is a run of its id, see [`crate::run::Kind`].
@@ -24,6 +25,7 @@ pub(crate) mod event;
 pub(crate) mod expired;
 pub(crate) mod key;
 pub(crate) mod pending;
+pub(crate) mod reclaimed;
 pub(crate) mod scan;
 pub(crate) mod small;
 pub(crate) mod state;

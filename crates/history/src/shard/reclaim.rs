@@ -6,6 +6,9 @@
 //! ```
 //! From the moment that a shard's leader knows of the deletion, it lets nothing new begin there. What has begun before
 //! may not be in the rows yet, and runs have successors: so the rows are read until a scan has nothing to remove.
+//!
+//! Once the record is gone nobody looks again, and the next leader may not have heard of the deletion. So a shard writes down
+//! what it has answered.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -25,6 +28,7 @@ use super::input::Answer;
 use super::leader::{Fault, Leader, Stop};
 use super::requests::Caller;
 use crate::run::{Kind, RunKey};
+use crate::table::reclaimed::{self, Reclaimed};
 use crate::table::scan::CellScan;
 use crate::table::visible;
 
@@ -60,6 +64,8 @@ pub(super) struct Reclaim {
     done: BTreeMap<String, Left>,
     current: Option<Pass>,
     is_idle: bool,
+    /// Read when it is first needed.
+    answered: Option<Reclaimed>,
     /// Of records.
     pub(super) removals: FuturesUnordered<BoxFuture<'static, Removal>>,
 }
@@ -120,13 +126,22 @@ impl Leader {
     }
 
     /// Nothing begins in a namespace that is being removed, or of which this node has not heard yet.
-    pub(super) fn check_namespace(&self, caller: &Caller) -> Result<(), Fault> {
-        match self.context.namespaces.by_id(&caller.namespace_id) {
-            None => Err(Error::NotLeader { hint: None }.into()),
-            Some(found) if found.state == NamespaceState::Deleted => {
-                Err(Error::NamespaceNotFound(caller.namespace.clone()).into())
+    pub(super) fn check_namespace(&mut self, caller: &Caller) -> Result<(), Fault> {
+        let found = self.context.namespaces.by_id(&caller.namespace_id).ok_or(Error::NotLeader { hint: None })?;
+        if found.state == NamespaceState::Deleted || self.answered()?.has(&caller.namespace_id) {
+            return Err(Error::NamespaceNotFound(caller.namespace.clone()).into());
+        }
+        Ok(())
+    }
+
+    fn answered(&mut self) -> Result<&mut Reclaimed, Fault> {
+        match &mut self.reclaim.answered {
+            Some(answered) => Ok(answered),
+            unread => {
+                let value = self.context.kv.get(&reclaimed::key(self.context.cells))?.unwrap_or_default();
+                let damaged = Fault::Stop(Stop::Corrupt("the row of the RECLAIMED table"));
+                Ok(unread.insert(Reclaimed::decode(&value).ok_or(damaged)?))
             }
-            Some(_) => Ok(()),
         }
     }
 
@@ -134,6 +149,12 @@ impl Leader {
     pub(super) fn is_reclaimed(&mut self, caller: &Caller) -> Result<Answer, Fault> {
         if self.reclaim.done.get(&caller.namespace_id) != Some(&Left::Nothing) {
             return Err(Error::FailedPrecondition("something is left of the namespace".to_owned()).into());
+        }
+        let answered = self.answered()?;
+        if !answered.has(&caller.namespace_id) {
+            answered.add(&caller.namespace_id);
+            let value = answered.encode();
+            self.building.put(reclaimed::key(self.context.cells), value);
         }
         self.depends = self.next_seq;
         Ok(Answer::Response(HistoryResponse::default()))

@@ -24,6 +24,7 @@ pub(crate) enum Table {
     Batch = 8,
     Expired = 9,
     Retention = 10,
+    Reclaimed = 11,
 }
 
 const UUID: u8 = 1;

@@ -7,7 +7,7 @@ use api::Error;
 use api::internal::history_request::Request;
 use base::Timestamp;
 use bytes::Bytes;
-use cluster::Namespace;
+use cluster::{Namespace, NamespaceChange};
 use storage::{Batch, Kv, Scan};
 use temporalio_protos::temporal::api::enums::v1::{EventType as E, NamespaceState, ParentClosePolicy};
 
@@ -20,9 +20,11 @@ use crate::world::{Life, PART_OF_A_NAP, World};
 pub(crate) const RETENTION: Duration = Duration::from_secs(600);
 pub(crate) const MARGIN: Duration = Duration::from_secs(60);
 
-/// Rows of history's tables, whoever they belong to.
+const RECLAIMED_TABLE: u8 = 11;
+
+/// Rows of executions, whoever they belong to.
 pub(crate) async fn rows(life: &Life) -> usize {
-    keys(life).await.len()
+    keys(life).await.iter().filter(|key| key[2..] != [RECLAIMED_TABLE]).count()
 }
 
 pub(crate) async fn keys(life: &Life) -> Vec<Bytes> {
@@ -300,6 +302,30 @@ fn a_deleted_namespace_leaves_nothing_of_what_was_still_being_written() {
         until(async || !life.knows_namespace()).await;
         tokio::time::sleep(MARGIN).await;
         assert_eq!(rows(life).await, 0);
+    });
+}
+
+/// Found by seed 884 of the simulation. The record comes back here, as it is in a copy of group 0 that is behind.
+#[test]
+fn nothing_begins_under_a_leader_that_has_not_heard_of_the_deletion() {
+    let world = World::new();
+    let (namespace, id) = world.live(async |life| {
+        let namespace = life.namespaces().by_name("other").unwrap();
+        let client = life.other_namespace(|other| other.state = NamespaceState::Deleted).await;
+        until(async || life.namespaces().by_name("other").is_none()).await;
+        (Namespace::clone(&namespace), client.namespace_id)
+    });
+    world.live(async |life| {
+        let deadline = tokio::time::Instant::now() + MARGIN;
+        life.namespaces().change(NamespaceChange::Register(namespace), deadline).await.unwrap();
+        let late = life.other_namespace(|_| ()).await;
+        assert_eq!(late.namespace_id, id);
+        for number in 0..20 {
+            let refused = late.start_with(late.start_request(&format!("w{number}"))).await.unwrap_err();
+            assert!(matches!(refused, Error::NamespaceNotFound(_)), "{refused}");
+        }
+        assert_eq!(keys(life).await.len(), 2, "one for each shard");
+        life.client.start("elsewhere").await;
     });
 }
 
