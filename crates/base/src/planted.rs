@@ -74,6 +74,14 @@ defects! {
     HandOutTwice,
     /// A task that came back from its sticky queue and had no room in the normal one is offered there again.
     ForgetDeserted,
+    /// A run that is removed takes along which one is current, even if that is another.
+    RemoveCurrent,
+    /// A run that is removed without having been read leaves its history behind.
+    LeaveHistory,
+    /// A leader asks its copy of group 0 whether a run is to be archived, however old that is.
+    TrustOldWishes,
+    /// Who was the leader once answers for lists.
+    ListUnproved,
 }
 
 impl Planted {

@@ -140,6 +140,12 @@ impl Namespaces {
         self.commit(Change::RemoveNamespace(RemoveNamespace { id: id.to_owned() }), deadline).await
     }
 
+    /// Returns when the local copy has all that was acknowledged before the call.
+    pub async fn catch_up(&self, deadline: Instant) -> Result<(), Error> {
+        // No id is empty. Leaders of all versions write nothing for that, prove that they lead, and say how far they are.
+        self.remove("", deadline).await
+    }
+
     /// What operators set for a task queue.
     #[must_use]
     pub fn task_queue(&self, namespace_id: &str, name: &str) -> Option<Arc<TaskQueueSettings>> {

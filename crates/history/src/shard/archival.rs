@@ -8,18 +8,20 @@
 //! A new leader finds the rows and begins again; an upload that is repeated writes the same. How many runs wait makes
 //! no difference to anything else: a bounded number is in memory.
 
+mod doubt;
 mod upload;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use archive::{Archive, StoreError};
-use base::NamespaceId;
+use base::{NamespaceId, Planted};
 use bytes::Bytes;
 use temporalio_protos::temporal::api::enums::v1::ArchivalState;
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::Instant;
 
+use self::doubt::Doubt;
 use super::leader::{Fault, Leader, Stop};
 use crate::run::RunKey;
 use crate::table::expired;
@@ -41,6 +43,7 @@ pub(super) struct Archival {
     left: Option<u64>,
     pub(super) uploads: JoinSet<Uploaded>,
     under_way: BTreeSet<RunKey>,
+    pub(super) doubt: Doubt,
     /// After a failure.
     resume_at: Option<Instant>,
     pause: Duration,
@@ -66,6 +69,7 @@ impl Archival {
             left: Some(0),
             uploads: JoinSet::new(),
             under_way: BTreeSet::new(),
+            doubt: Doubt::default(),
             resume_at: None,
             pause: Duration::ZERO,
             failing: BTreeSet::new(),
@@ -113,7 +117,7 @@ impl Archival {
 impl Leader {
     /// The time of a closed run is over.
     pub(super) fn expire(&mut self, run: &RunKey) -> Result<(), Fault> {
-        if !self.is_archived(run) {
+        if !self.may_be_archived(run) {
             return self.delete_run(run);
         }
         self.building.put(expired::key(run), Bytes::new());
@@ -131,6 +135,10 @@ impl Leader {
         self.archival.resume();
         if self.archival.queue.is_empty() && self.archival.wants_rows(self.applied_seq) {
             self.find_expired()?;
+        }
+        if !self.archival.queue.is_empty() && self.doubts_namespaces() {
+            self.archival.doubt.inquire(&self.context.namespaces);
+            return Ok(false);
         }
         while self.archival.uploads.len() < UPLOADS_MAX
             && self.building.deletions < self.context.config.deletions_per_batch_max
@@ -259,8 +267,15 @@ impl Leader {
         tracing::warn!(namespace, ?run, %error, ?pause, "not archived: it stays here until it is");
     }
 
-    pub(super) fn is_archived(&self, run: &RunKey) -> bool {
-        !matches!(self.wanted_archives(run), Ok(Wanted { history: None, visibility: None }))
+    pub(super) fn may_be_archived(&self, run: &RunKey) -> bool {
+        self.doubts_namespaces() || !matches!(self.wanted_archives(run), Ok(Wanted { history: None, visibility: None }))
+    }
+
+    /// Where there is no archive, no namespace can have begun to want it.
+    fn doubts_namespaces(&self) -> bool {
+        self.context.config.archives.default_uri().is_some()
+            && self.archival.doubt.is_there()
+            && !Planted::TrustOldWishes.is_on()
     }
 
     /// What the namespace wants now. Fails when this node cannot write there: then nothing may be lost.

@@ -395,6 +395,9 @@ impl Leader {
                 Some(uploaded) = self.archival.uploads.join_next(), if !self.archival.uploads.is_empty() => {
                     self.on_uploaded(uploaded)?;
                 }
+                Some(at) = self.archival.doubt.inquiry.next(), if !self.archival.doubt.inquiry.is_empty() => {
+                    self.archival.doubt.dispel(at);
+                }
                 Some(()) = breather.next(), if !breather.is_empty() => {}
                 Some(()) = flood.passed(), if flood.is_queued() => {}
                 Some(()) = paying.next(), if !paying.is_empty() => self.toll.note_paid(),

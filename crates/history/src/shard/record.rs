@@ -1,5 +1,6 @@
 //! From a decision to the rows that replicate it.
 
+use base::Planted;
 use std::cell::LazyCell;
 
 use bytes::Bytes;
@@ -181,12 +182,14 @@ impl Leader {
     /// Removes a closed run and all its rows.
     pub(super) fn delete_run(&mut self, run: &RunKey) -> Result<(), Fault> {
         let is_current = self.current_run_id(&run.workflow)?.as_deref() == Some(run.run_id.as_str());
-        if is_current {
+        if is_current || Planted::RemoveCurrent.is_on() {
             self.building.delete(current::key(&run.workflow));
             self.cache.set_current(&run.workflow, None, self.next_seq);
         }
         self.building.delete_prefix(state::prefix(run));
-        self.building.delete_prefix(event::prefix(run));
+        if !Planted::LeaveHistory.is_on() || self.cache.contains(run) {
+            self.building.delete_prefix(event::prefix(run));
+        }
         self.building.delete(pending::key(run));
         self.building.delete(visible::key(run));
         if self.context.config.archives.default_uri().is_some() {

@@ -165,7 +165,7 @@ impl Leader {
         if lane == Lane::Retention {
             kv.read_ahead(Ahead::Row(&current::key(&run.workflow)));
         }
-        if lane == Lane::Timer || self.is_archived(run) {
+        if lane == Lane::Timer || self.may_be_archived(run) {
             kv.read_ahead(Ahead::From(&state::prefix(run)));
             kv.read_ahead(Ahead::From(&event::prefix(run)));
         }
@@ -231,7 +231,7 @@ impl Leader {
         let is_over = row.is_some_and(|row| row.lane == Lane::Retention);
         Ok(is_over
             && !self.cache.contains(run)
-            && !self.is_archived(run)
+            && !self.may_be_archived(run)
             && self.context.kv.get(&pending::key(run))?.is_none())
     }
 
