@@ -15,7 +15,7 @@ use api::internal::visibility_request::Ask;
 use api::internal::{Cells, ListExecutions, VisibilityRequest, VisibilityResponse};
 use archive::Archives;
 use async_trait::async_trait;
-use base::{AttributeType, CELLS, CellRange, CustomAttributes, ShardId, cell_of};
+use base::{AttributeType, CELLS, CellRange, CustomAttributes, Planted, ShardId, cell_of};
 use bytes::Bytes;
 use cluster::{Router, VisibilityService};
 use futures_util::future::{try_join, try_join_all};
@@ -152,7 +152,10 @@ impl Service {
     /// What this node has of the answer, for shards that it leads, and does so to the end.
     async fn share(&self, asked: &Asked) -> Result<Share, Error> {
         let Some(router) = &self.router else { return self.found(asked).await };
-        router.leads(&asked.cells)?;
+        if !Planted::ListUnproved.is_on() {
+            let proof = timeout_at(asked.deadline, router.prove_leading(&asked.cells)).await;
+            proof.unwrap_or(Err(Error::NotLeader { hint: None }))?;
+        }
         router.applied(&asked.cells).await;
         let share = self.found(asked).await?;
         router.leads(&asked.cells)?;

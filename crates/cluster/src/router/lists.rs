@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use api::Error;
 use api::internal::frame::Body;
 use api::internal::{VisibilityRequest, VisibilityResponse};
-use base::{CellRange, NodeId, ShardId};
-use consensus::Role;
+use base::{CellRange, NodeId, ShardId, Term};
+use consensus::{Group, Role};
 use futures_util::future::join_all;
 use tokio::time::Instant;
 
@@ -86,17 +86,28 @@ impl Router {
         visibility_answer(self.at_leader(shard, Body::Visibility(Box::new(request)), Repeat::Harmless, deadline).await)
     }
 
-    /// Whether this node leads all that is in these cells, and so may answer for them.
+    /// Whether this node leads all that is in these cells, as far as it knows.
     pub fn leads(&self, cells: &[CellRange]) -> Result<(), Error> {
-        self.shards_in(cells).try_for_each(|shard| {
-            match self.inner.replicas.get(shard).map(|replica| *replica.role().borrow()) {
-                Some(Role::Leader { ready: true, .. }) => Ok(()),
-                Some(Role::Follower { leader, .. } | Role::Learner { leader, .. }) => {
-                    Err(Error::NotLeader { hint: leader })
-                }
-                _ => Err(Error::NotLeader { hint: None }),
-            }
-        })
+        self.shards_in(cells).try_for_each(|shard| self.led(shard).map(drop))
+    }
+
+    /// The same for certain, at some time after the call began: a leader that is cut off does not know of its successor.
+    /// Groups that sleep wake up for that.
+    pub async fn prove_leading(&self, cells: &[CellRange]) -> Result<(), Error> {
+        let led: Vec<_> = self.shards_in(cells).map(|shard| self.led(shard)).collect::<Result<_, _>>()?;
+        // All at once, so that they share their messages.
+        let proofs = join_all(led.iter().map(|(group, term)| group.prove_leadership(*term))).await;
+        if proofs.iter().all(Result::is_ok) { Ok(()) } else { Err(Error::NotLeader { hint: None }) }
+    }
+
+    fn led(&self, shard: ShardId) -> Result<(Group, Term), Error> {
+        let replica = self.inner.replicas.get(shard).ok_or(Error::NotLeader { hint: None })?;
+        let role = *replica.role().borrow();
+        match role {
+            Role::Leader { term, ready: true } => Ok((replica.group.clone(), term)),
+            Role::Follower { leader, .. } | Role::Learner { leader, .. } => Err(Error::NotLeader { hint: leader }),
+            _ => Err(Error::NotLeader { hint: None }),
+        }
     }
 
     fn shards_in(&self, cells: &[CellRange]) -> impl Iterator<Item = ShardId> {
