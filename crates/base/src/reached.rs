@@ -107,6 +107,8 @@ moments! {
     StartCut,
     /// A read of the state failed for want of handles or memory.
     ReadFailed,
+    /// The same for a file of the log.
+    LogReadFailed,
 }
 
 impl Reached {

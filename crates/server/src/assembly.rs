@@ -57,6 +57,8 @@ pub struct Options {
     pub history: history::Config,
     pub matching: matching::Config,
     pub frontend: frontend::Config,
+    /// See [`visibility::HEAD_ROWS`].
+    pub index_head_rows: usize,
     /// What is kept free on each of [`Seams::volumes`].
     pub disk_reserve: DiskReserve,
 }
@@ -84,6 +86,7 @@ impl Options {
             history: history::Config::default(),
             matching: matching::Config::default(),
             frontend: frontend::Config::default(),
+            index_head_rows: visibility::HEAD_ROWS,
             disk_reserve: DiskReserve::default(),
         }
     }
@@ -275,7 +278,8 @@ pub async fn start(options: Options, seams: Seams) -> anyhow::Result<Running> {
         }
     }
     let watched = WatchedKv::new(seams.kv);
-    let lists = Lists::of(Arc::new(watched.clone())).context("cannot read the index of executions")?;
+    let lists =
+        Lists::of(Arc::new(watched.clone()), options.index_head_rows).context("cannot read the index of executions")?;
     let Lists { kv, rows, index } = lists;
     let config = options.cluster();
     let (clock, entropy, archives) = (seams.clock, seams.entropy, seams.archives);

@@ -157,6 +157,7 @@ impl Config {
             history: history(&settings),
             matching: matching::Config::default(),
             frontend: frontend(&settings),
+            index_head_rows: visibility::HEAD_ROWS,
             balance_interval: Some(BALANCE_INTERVAL),
             stall_timeout: Some(settings.duration("storage.stall-timeout")).filter(|timeout| !timeout.is_zero()),
             replication: replication(&settings),

@@ -12,8 +12,10 @@ use crate::record::Record;
 use crate::run::step;
 use crate::state::State;
 
-/// The first byte of the keys by which a replica says how far it is; its group and a zero follow.
-const APPLIED: u8 = 0xFF;
+/// The first byte of the keys by which a replica says how far it is; its group and one of the next two follow.
+const OF_REPLICA: u8 = 0xFF;
+const APPLIED: u8 = 0;
+const INSTALLING: u8 = 1;
 
 /// Once nothing is written any more, there are as many copies of each shard as there should be,
 /// all of them hold the same rows, and none of a run that still has something to do. Who has no
@@ -86,8 +88,9 @@ pub(crate) fn compare(machines: &Machines) -> Result<(), String> {
     for shard in (1..=SHARDS).map(ShardId) {
         let mut seen: Vec<(storage::Pairs, usize)> = Vec::new();
         for (node, Machine { state, .. }) in machines.all.iter().enumerate() {
-            let applied = applied(state, shard);
-            if applied.is_empty() {
+            let applied = note(state, shard, APPLIED);
+            // A node that has ended amid an installation has a part of each state, until its next start.
+            if applied.is_empty() || !note(state, shard, INSTALLING).is_empty() {
                 continue;
             }
             let Some((_, other)) = seen.iter().find(|(same, _)| *same == applied) else {
@@ -104,20 +107,20 @@ pub(crate) fn compare(machines: &Machines) -> Result<(), String> {
     Ok(())
 }
 
-fn applied(state: &State, shard: ShardId) -> storage::Pairs {
-    let mut key = vec![APPLIED];
+fn note(state: &State, shard: ShardId, which: u8) -> storage::Pairs {
+    let mut key = vec![OF_REPLICA];
     key.extend(u64::from(shard.0).to_be_bytes());
-    key.push(0);
+    key.push(which);
     state.scan(&storage::Scan::prefix(key, 1))
 }
 
-fn differing(one: &storage::Pairs, two: &storage::Pairs) -> String {
+pub(crate) fn differing(one: &storage::Pairs, two: &storage::Pairs) -> String {
     let differing = one.iter().chain(two).filter(|pair| !one.contains(pair) || !two.contains(pair));
     let keys: Vec<_> = differing.map(|(key, value)| format!("{key:?} ({} bytes)", value.len())).collect();
     format!("{} rows, as {:?}", keys.len(), &keys[..keys.len().min(8)])
 }
 
-fn rows(state: &State, shard: ShardId) -> storage::Pairs {
+pub(crate) fn rows(state: &State, shard: ShardId) -> storage::Pairs {
     let cells = CellRange::part(shard.0 - 1, SHARDS);
     let (start, end) = (cells.start.to_be_bytes().to_vec(), cells.end.to_be_bytes().to_vec());
     state.scan(&storage::Scan::range(start, end, usize::MAX))

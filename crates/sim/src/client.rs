@@ -17,7 +17,6 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Status};
 use tonic_prost::ProstCodec;
 
-use crate::program::NAMESPACE;
 use crate::run::{FOUNDERS, GRPC_PORT, node_name};
 
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(3);
@@ -121,6 +120,11 @@ pub(crate) fn is_not_ready(status: &Status) -> bool {
     String::from_utf8_lossy(status.details()).contains("WorkflowNotReadyFailure")
 }
 
+/// Which a node also says that has not heard of it yet.
+pub(crate) fn is_unknown_namespace(status: &Status) -> bool {
+    String::from_utf8_lossy(status.details()).contains("NamespaceNotFoundFailure")
+}
+
 fn is_refused_connection(status: &Status) -> bool {
     let mut cause: Option<&(dyn std::error::Error + 'static)> = std::error::Error::source(status);
     while let Some(error) = cause {
@@ -152,7 +156,11 @@ where
     Req: Message + 'static,
     Res: Message + Default + 'static,
 {
-    let path = format!("/temporal.api.workflowservice.v1.WorkflowService/{method}");
+    let service = match method {
+        "DeleteNamespace" => "operatorservice.v1.OperatorService",
+        _ => "workflowservice.v1.WorkflowService",
+    };
+    let path = format!("/temporal.api.{service}/{method}");
     let path = PathAndQuery::from_str(&path).map_err(|_| Status::internal("malformed path"))?;
     let mut grpc = tonic::client::Grpc::new(channel);
     grpc.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
@@ -167,11 +175,12 @@ where
 /// The events from `next_page_token` on, the beginning if it is empty.
 pub(crate) async fn pages(
     client: &mut Client,
+    namespace: &str,
     execution: WorkflowExecution,
     next_page_token: Vec<u8>,
 ) -> Result<Vec<HistoryEvent>, Status> {
     let mut request = wf::GetWorkflowExecutionHistoryRequest {
-        namespace: NAMESPACE.to_owned(),
+        namespace: namespace.to_owned(),
         execution: Some(execution),
         next_page_token,
         ..Default::default()

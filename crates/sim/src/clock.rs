@@ -14,13 +14,20 @@ use tracing_subscriber::fmt::time::FormatTime;
 pub(crate) const EPOCH: Duration = Duration::from_secs(1_900_000_000);
 /// Parts of a million by which a clock may be too fast or too slow.
 const DRIFT_MAX: i64 = 200;
+/// More than any clock is wrong by while things break.
+pub(crate) const ERROR_MAX: Duration = Duration::from_millis(1_600);
+
+/// Since the run began, by no machine's clock.
+pub(crate) fn elapsed() -> Duration {
+    turmoil::sim_elapsed().unwrap_or_default()
+}
 
 /// Milliseconds since the run began, before each line of the nodes' logs, as in the trace.
 pub(crate) struct Simulated;
 
 impl FormatTime for Simulated {
     fn format_time(&self, writer: &mut Writer<'_>) -> std::fmt::Result {
-        write!(writer, "{:>10.3}", turmoil::sim_elapsed().unwrap_or_default().as_secs_f64() * 1e3)
+        write!(writer, "{:>10.3}", elapsed().as_secs_f64() * 1e3)
     }
 }
 

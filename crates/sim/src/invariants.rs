@@ -8,7 +8,9 @@ mod external_exactly_once;
 mod history_gapless;
 mod history_immutable;
 mod ids_reused_by_rule;
+mod kept_for_retention;
 mod leases_exclusive;
+mod lists_current;
 mod lists_whole;
 mod never_denied;
 mod one_leader;
@@ -93,7 +95,9 @@ const ALL: &[(&str, Check)] = &[
     ("closed as told", closed_as_told::check),
     ("chains whole", chains_whole::check),
     ("schedules exact", schedules_exact::check),
+    ("lists current", lists_current::check),
     ("lists whole", lists_whole::check),
+    ("kept for retention", kept_for_retention::check),
 ];
 
 /// One line for each violation.

@@ -10,6 +10,7 @@ mod case;
 mod circles;
 mod client;
 mod clock;
+mod expiry;
 mod invariants;
 mod machine;
 mod meta;

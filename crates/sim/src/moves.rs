@@ -8,6 +8,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use tokio::time::Instant;
 
+use crate::clock::elapsed;
 use crate::record::Record;
 use crate::run::FOUNDERS;
 
@@ -68,5 +69,5 @@ impl Moves {
 }
 
 async fn sleep_until(at: Duration) {
-    tokio::time::sleep(at.saturating_sub(turmoil::sim_elapsed().unwrap_or_default())).await;
+    tokio::time::sleep(at.saturating_sub(elapsed())).await;
 }

@@ -68,7 +68,7 @@ pub(crate) enum Kind {
     /// The power of a node is cut for so long, and a bit of what it had stored is another one then. Where
     /// that matters, the node must refuse to go on.
     Decay,
-    /// Some reads of the state fail. A node must go on, unless it starts or installs a copy: then it is started again afterwards.
+    /// Some reads of the state fail. A node must go on, unless it starts or installs a copy, or its log fails, too: then it is started again afterwards.
     FailReads,
 }
 

@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use archive::Archives;
 use base::{NodeId, Planted, Reached, SeededEntropy};
 use cluster::{Join, Member, Replication};
 use consensus::{Group, Role};
@@ -15,6 +16,7 @@ use server::assembly::{self, Failed, Options, Running, Seams, Writer};
 use storage::{KvError, MemoryDisk, PairError, WalConfig, WalError};
 use tokio_util::sync::CancellationToken;
 
+use crate::clock::elapsed;
 use crate::machine::Machine;
 use crate::moves::Moves;
 use crate::net::SimNet;
@@ -43,6 +45,7 @@ pub(crate) struct Life {
     pub(crate) index: usize,
     pub(crate) moves: Option<Moves>,
     pub(crate) machine: Machine,
+    pub(crate) archives: Archives,
     pub(crate) record: Record,
 }
 
@@ -58,15 +61,15 @@ pub(crate) fn zone(index: usize) -> String {
 impl Life {
     /// One process.
     pub(crate) async fn live(self) -> turmoil::Result {
-        let Self { seed, index, moves, machine, record } = self;
+        let Self { seed, index, moves, machine, archives, record } = self;
         // Each life of a node draws other numbers, and the same ones in each run of the seed.
-        let begun = turmoil::sim_elapsed().unwrap_or_default().as_millis();
+        let begun = elapsed().as_millis();
         let life = u64::try_from(begun).unwrap_or(0);
         let options = options(seed, index, life, moves).await;
         let entropy = SeededEntropy::new(seed ^ ((index as u64 + 1) << 48) ^ life);
         let listener = base::Net::listen(&SimNet, &format!("0.0.0.0:{GRPC_PORT}")).await?;
         let may_leave = moves.and_then(|moves| moves.leaves).is_some_and(|(leaver, _)| leaver == index);
-        let started = async { assembly::start(options, seams(&machine, entropy, seed, index)?).await };
+        let started = async { assembly::start(options, seams(&machine, archives, entropy, seed, index)?).await };
         let running = match started.await {
             Ok(running) => running,
             Err(error) if matches!(error.downcast_ref(), Some(cluster::NodeError::Refused(_))) => {
@@ -140,22 +143,30 @@ fn check_refusal(machine: &Machine, may_leave: bool, reason: &str) -> Result<(),
     if is_due { Ok(()) } else { Err(format!("a node with all its data was refused: {reason}")) }
 }
 
-/// Only amid the installation of a copy may a node end of a read: its next start finishes that.
+/// A node may end of its log, but of a read of the state only amid the installation of a copy: its next start finishes that.
 fn check_shortage(reason: &str) -> Result<(), String> {
-    if reason.contains("when Write Snapshot") { Ok(()) } else { Err(format!("a node ended of a shortage: {reason}")) }
+    let is_due = reason.contains(Shortage::OF_LOG) || reason.contains("when Write Snapshot");
+    if is_due { Ok(()) } else { Err(format!("a node ended of a shortage: {reason}")) }
 }
 
-fn seams(machine: &Machine, entropy: SeededEntropy, seed: u64, index: usize) -> Result<Seams, KvError> {
+fn seams(
+    machine: &Machine,
+    archives: Archives,
+    entropy: SeededEntropy,
+    seed: u64,
+    index: usize,
+) -> Result<Seams, KvError> {
     Ok(Seams {
         net: Arc::new(SimNet),
         clock: Arc::new(machine.clock.clone()),
         entropy: Arc::new(entropy),
         volumes: vec![Arc::new(machine.disk.clone())],
-        disk: Arc::new(machine.disk.clone()),
+        disk: machine.shortage.around_log(machine.disk.clone()),
         kv: machine.shortage.around(state::slow(machine.state.open()?, seed, index)),
-        wal: wal_config(),
+        // Most of what a follower lacks is read from the disk.
+        wal: if seed % 11 < 4 { WalConfig { tail_bytes_max: 2 << 10, ..wal_config() } } else { wal_config() },
         writer: Writer::Task,
-        archives: Default::default(),
+        archives,
     })
 }
 
@@ -182,7 +193,7 @@ async fn options(seed: u64, index: usize, life: u64, moves: Option<Moves>) -> Op
             let addresses = std::mem::take(&mut options.members).into_iter().map(|member| member.peer_address);
             let peer_address = format!("{}:{PEER_PORT}", node_name(index));
             options.join = Some(Join { addresses: addresses.collect(), peer_address });
-            tokio::time::sleep(moves.joins_at.saturating_sub(turmoil::sim_elapsed().unwrap_or_default())).await;
+            tokio::time::sleep(moves.joins_at.saturating_sub(elapsed())).await;
         }
     }
     options
@@ -194,6 +205,7 @@ fn configure(options: &mut Options, seed: u64) {
     let mut rng = StdRng::seed_from_u64(seed ^ 0x636f_6e66_6967_7572);
     options.consensus.checkpoint_interval = Duration::from_millis(rng.random_range(500..5_000));
     options.consensus.checkpoint_log_bytes = 0;
+    options.frontend.retention_min = Duration::ZERO;
     options.consensus.log_keep_bytes = rng.random_range(8..200) << 10;
     // As short as it can be: one round without work.
     options.consensus.sleep_after = rng.random_bool(0.75).then_some(Duration::from_millis(1));
@@ -243,6 +255,10 @@ fn configure(options: &mut Options, seed: u64) {
     // The toll is due after each answer.
     if seed % 7 == 3 {
         options.history.toll_bytes = 1;
+    }
+    // The index for lists has segments, and merges them.
+    if seed % 13 < 8 {
+        options.index_head_rows = 1 + (seed % 13) as usize / 2;
     }
     // Each timer is a flood, and errands wait for each other.
     if seed % 4 == 1 {

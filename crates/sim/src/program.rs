@@ -52,6 +52,11 @@ pub(crate) const REUSED: &str = "reused";
 pub(crate) const SCHEDULED: &str = "scheduled";
 /// A batch job, and what the ids of its workflows begin with.
 pub(crate) const BATCHED: &str = "batched";
+/// A namespace whose retention is over within a run, and its one workflow.
+pub(crate) const BRIEF: &str = "brief";
+pub(crate) const BRIEF_RETENTION: Duration = Duration::from_secs(5);
+/// A namespace that is deleted, and what the ids of its workflows begin with.
+pub(crate) const DOOMED: &str = "doomed";
 
 /// One workflow: `activities` one after the other, each with so many `heartbeats` an attempt, failing `failures` times
 /// first and falling silent `silences` times then, a timer behind each, and at the end as many signals as `signals`.

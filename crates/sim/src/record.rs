@@ -5,13 +5,15 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::rc::Rc;
+use std::time::Duration;
 
-use base::ShardId;
+use base::{ShardId, Timestamp};
 use serde::{Deserialize, Serialize};
 use temporalio_protos::temporal::api::enums::v1::WorkflowExecutionStatus;
 use temporalio_protos::temporal::api::history::v1::HistoryEvent;
 use temporalio_protos::temporal::api::update::v1::Outcome;
 
+use crate::clock::elapsed;
 use crate::program::Rule;
 
 /// One thing that was asked of the cluster. An operation without an acknowledgement is
@@ -97,6 +99,13 @@ pub(crate) enum Event {
         since: usize,
         last_event_id: i64,
     },
+    /// A run whose retention is short was so: at that time or later, or if it is gone, then or earlier.
+    #[serde(skip)]
+    Sighted {
+        run_id: String,
+        sight: Sight,
+        at: Duration,
+    },
     /// What a schedule starts, all in all.
     Scheduled {
         workflow_ids: Vec<String>,
@@ -105,6 +114,12 @@ pub(crate) enum Event {
     #[serde(skip)]
     Listed {
         executions: BTreeMap<(String, String), WorkflowExecutionStatus>,
+    },
+    /// The same on one page, while things break; so many events were recorded when it was asked for.
+    #[serde(skip)]
+    Glimpsed {
+        executions: Vec<(String, WorkflowExecutionStatus)>,
+        since: usize,
     },
     /// Of an update that is completed or refused.
     UpdateAcknowledged {
@@ -149,6 +164,20 @@ pub(crate) enum Event {
         #[serde(with = "crate::recording::history")]
         events: Vec<HistoryEvent>,
     },
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Sight {
+    Open,
+    /// Then, by the clock of its shard.
+    Closed(Timestamp),
+    Gone,
+}
+
+impl Sight {
+    pub(crate) fn is_there(self) -> bool {
+        self != Self::Gone
+    }
 }
 
 impl Event {
@@ -207,11 +236,11 @@ impl Record {
 
     /// A line of the trace with the time of the simulation before it.
     pub(crate) fn trace(&self, line: &dyn fmt::Display) {
-        let at = turmoil::sim_elapsed().unwrap_or_default();
+        let at = elapsed();
         self.trace_at(at, line);
     }
 
-    pub(crate) fn trace_at(&self, at: std::time::Duration, line: &dyn fmt::Display) {
+    pub(crate) fn trace_at(&self, at: Duration, line: &dyn fmt::Display) {
         self.inner.borrow_mut().trace.push(format!("{:>10.3} {line}", at.as_secs_f64() * 1000.0));
     }
 
@@ -289,6 +318,7 @@ impl fmt::Display for Short<'_> {
                 }
                 Ok(())
             }
+            Event::Glimpsed { executions, .. } => write!(f, "Glimpsed {} runs", executions.len()),
             other => write!(f, "{other:?}"),
         }
     }

@@ -8,15 +8,15 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use base::{Mishap, Planted, Reached};
 
-use crate::agree;
 use crate::case::Case;
 use crate::clock::EPOCH;
+use crate::expiry::Expiry;
 use crate::machine::{Machine, Machines};
 use crate::nemesis::{self, CHAOS, Fault, LATENCY_MAX};
 use crate::node::Life;
 use crate::record::{Counts, Record, say};
 use crate::watchdog::{self, Watch};
-use crate::{circles, invariants, users};
+use crate::{agree, circles, expiry, invariants, users};
 
 /// Clients know only them; one more may join.
 pub(crate) const FOUNDERS: usize = 3;
@@ -90,18 +90,19 @@ fn simulate(case: &Case, record: &Record) -> Result<(), String> {
     if !seed.is_multiple_of(4) {
         Mishap::let_loose(seed);
     }
-    let mut machines = Machines::new(seed, case.nodes());
+    let (mut machines, archives) = (Machines::new(seed, case.nodes()), expiry::archives(seed));
     let mut sim = turmoil::Builder::new()
         .rng_seed(seed)
         .epoch(UNIX_EPOCH + EPOCH)
         .tick_duration(TICK)
-        .simulation_duration(CHAOS + LIVENESS + Duration::from_secs(60))
+        .simulation_duration(CHAOS + LIVENESS + Duration::from_secs(60) + 2 * expiry::PATIENCE)
         .min_message_latency(Duration::from_millis(1))
         .max_message_latency(LATENCY_MAX)
         .tcp_capacity(4096)
         .build();
     for (index, machine) in machines.all.iter().enumerate() {
-        let life = Life { seed, index, moves: case.moves, machine: machine.clone(), record: record.clone() };
+        let (machine, archives, record) = (machine.clone(), archives.clone(), record.clone());
+        let life = Life { seed, index, moves: case.moves, machine, archives, record };
         sim.host(node_name(index), move || life.clone().live());
     }
     let done = std::rc::Rc::new(std::cell::Cell::new(false));
@@ -134,7 +135,8 @@ fn simulate(case: &Case, record: &Record) -> Result<(), String> {
                 counts.wiped += machines.all.iter().filter(|machine| machine.is_wiped.get()).count() as u64
             });
             let patience = if case.moves.is_some() { SETTLEMENT } else { AGREEMENT };
-            return agree::settle(&mut sim, &mut machines, record, patience);
+            agree::settle(&mut sim, &mut machines, record, patience)?;
+            return Expiry { seed, sim: &mut sim, machines: &mut machines, record, archives: &archives }.run();
         }
         if sim.elapsed() > CHAOS + LIVENESS {
             return Err(format!("liveness violated: not everything is complete {LIVENESS:?} after the healing"));

@@ -2,6 +2,7 @@
 //! histories and write down what they were promised.
 
 pub(crate) mod chains;
+mod leftovers;
 mod requests;
 mod reuse;
 mod services;
@@ -15,13 +16,16 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use temporalio_protos::temporal::api::common::v1::WorkflowExecution;
+use temporalio_protos::temporal::api::enums::v1::ArchivalState;
 use temporalio_protos::temporal::api::history::v1::HistoryEvent;
+use temporalio_protos::temporal::api::namespace::v1::NamespaceConfig;
 use temporalio_protos::temporal::api::workflowservice::v1 as wf;
 use tokio::task::LocalSet;
 use tonic::{Code, Status};
 
 use crate::case::Case;
 use crate::client::{CALL_TIMEOUT, Client, RETRY_PAUSE, definite, is_close, pages};
+use crate::clock::elapsed;
 use crate::nemesis::CHAOS;
 use crate::program::{CROWD, NAMESPACE, Script};
 use crate::record::{Event, Record};
@@ -41,7 +45,7 @@ pub(super) struct User {
 }
 
 fn first_pause() -> Duration {
-    if turmoil::sim_elapsed().unwrap_or_default() < CHAOS { OBSERVE_PAUSE } else { LATE_PAUSE }
+    if elapsed() < CHAOS { OBSERVE_PAUSE } else { LATE_PAUSE }
 }
 
 type Story = Pin<Box<dyn Future<Output = ()>>>;
@@ -74,6 +78,10 @@ fn stories(script: &Rc<Script>, mut user: impl FnMut() -> User) -> Vec<(String, 
     add("deletes", Box::pin(user().deletes(Rc::clone(script))));
     add("reuses", Box::pin(user().reuses(Rc::clone(script))));
     add("watches", Box::pin(user().watches(Rc::clone(script))));
+    add("expires", Box::pin(user().expires()));
+    add("namespaces", Box::pin(user().deletes_namespace(Rc::clone(script))));
+    add("namespaces", Box::pin(user().fills_namespace()));
+    add("glimpses", Box::pin(user().glimpses()));
     stories
 }
 
@@ -116,13 +124,38 @@ pub(crate) async fn run(case: Case, record: Record, done: Rc<Cell<bool>>) -> tur
     Ok(())
 }
 
+/// Tells the id of the namespace once that is acknowledged.
+pub(crate) async fn enable_archival(seed: u64, namespace_id: Rc<Cell<Option<String>>>) -> turmoil::Result {
+    let config = NamespaceConfig { history_archival_state: ArchivalState::Enabled.into(), ..Default::default() };
+    let request =
+        wf::UpdateNamespaceRequest { namespace: NAMESPACE.to_owned(), config: Some(config), ..Default::default() };
+    let updated: wf::UpdateNamespaceResponse = Client::user(seed).insist("UpdateNamespace", request).await?;
+    namespace_id.set(updated.namespace_info.map(|info| info.id));
+    Ok(())
+}
+
+/// Sets `done` when executions are neither listed nor counted.
+pub(crate) async fn find_nothing(seed: u64, done: Rc<Cell<bool>>) -> turmoil::Result {
+    let mut client = Client::user(seed);
+    let list = wf::ListWorkflowExecutionsRequest { namespace: NAMESPACE.to_owned(), ..Default::default() };
+    let count = wf::CountWorkflowExecutionsRequest { namespace: NAMESPACE.to_owned(), ..Default::default() };
+    while !done.get() {
+        tokio::time::sleep(RETRY_PAUSE).await;
+        let listed: wf::ListWorkflowExecutionsResponse = client.insist("ListWorkflowExecutions", list.clone()).await?;
+        let counted: wf::CountWorkflowExecutionsResponse =
+            client.insist("CountWorkflowExecutions", count.clone()).await?;
+        done.set(listed.executions.is_empty() && counted.count == 0);
+    }
+    Ok(())
+}
+
 impl User {
     /// Reads until the workflow is closed and nothing breaks any more, then for the last
     /// time. Says whether it is still there.
     async fn follow(&mut self, workflow_id: &str) -> bool {
         let mut closed = false;
         let mut pause = first_pause();
-        while !closed || turmoil::sim_elapsed().unwrap_or_default() < CHAOS {
+        while !closed || elapsed() < CHAOS {
             tokio::time::sleep(mem::replace(&mut pause, OBSERVE_PAUSE)).await;
             match self.read(workflow_id).await {
                 Ok((run_id, events)) => {
@@ -202,7 +235,7 @@ impl User {
     async fn read_run(&mut self, workflow_id: &str, run_id: &str) -> Result<Vec<HistoryEvent>, Status> {
         let execution = WorkflowExecution { workflow_id: workflow_id.to_owned(), run_id: run_id.to_owned() };
         let since = self.record.position();
-        let events = pages(&mut self.client, execution, Vec::new()).await?;
+        let events = pages(&mut self.client, NAMESPACE, execution, Vec::new()).await?;
         let last_event_id = events.last().map_or(0, |event| event.event_id);
         let (workflow_id, run_id) = (workflow_id.to_owned(), run_id.to_owned());
         self.record.push(Event::Read { workflow_id, run_id, since, last_event_id });

@@ -15,6 +15,7 @@ use temporalio_protos::temporal::api::workflowservice::v1 as wf;
 use tonic::Status;
 
 use crate::client::{Client, definite, pages};
+use crate::clock::elapsed;
 use crate::program::{NAMESPACE, Program, Script, TASK_QUEUE};
 use crate::record::{Event, Record};
 use crate::workflow::{self, payloads, proto};
@@ -75,7 +76,7 @@ impl Worker {
         let queue = if sticky { self.sticky_queue.clone() } else { common };
         loop {
             if self.takes_breaks {
-                let of_shift = turmoil::sim_elapsed().unwrap_or_default().as_millis() % SHIFT.as_millis();
+                let of_shift = elapsed().as_millis() % SHIFT.as_millis();
                 tokio::time::sleep(BREAK.saturating_sub(Duration::from_millis(of_shift as u64))).await;
             }
             let request = wf::PollWorkflowTaskQueueRequest {
@@ -150,7 +151,7 @@ impl Worker {
         let mut known = self.histories.borrow_mut().remove(&execution.run_id).unwrap_or_default();
         let mut events = task.history.unwrap_or_default().events;
         if !task.next_page_token.is_empty() {
-            events.extend(pages(client, execution.clone(), task.next_page_token).await.ok()?);
+            events.extend(pages(client, NAMESPACE, execution.clone(), task.next_page_token).await.ok()?);
         }
         self.observed(&execution, &events);
         let first = events.first().map_or(1, |event| event.event_id);
@@ -158,7 +159,7 @@ impl Worker {
             known.retain(|event| event.event_id < first);
             if known.last().is_none_or(|last| last.event_id + 1 != first) {
                 // This worker does not know the beginning (any more).
-                known = pages(client, execution.clone(), Vec::new()).await.ok()?;
+                known = pages(client, NAMESPACE, execution.clone(), Vec::new()).await.ok()?;
                 self.observed(&execution, &known);
                 known.retain(|event| event.event_id < first);
             }

@@ -69,8 +69,8 @@ use self::tally::Tallies;
 use crate::rows::Rows;
 use crate::turn::Turn;
 
-/// See [`Inner::head_rows`].
-const HEAD_ROWS: usize = 4096;
+/// A head of so many usual rows becomes a segment.
+pub const HEAD_ROWS: usize = 4096;
 
 /// The [`weight`] of the changes that may wait before a writer has to take them out itself.
 const INBOX_MAX: usize = 1 << 16;
@@ -132,7 +132,8 @@ impl Index {
         Self::with_heads(kv, rows, HEAD_ROWS, cache_bytes_max)
     }
 
-    fn with_heads(
+    /// The same with another number than [`HEAD_ROWS`], so that few executions fill segments.
+    pub fn with_heads(
         kv: Arc<dyn Kv>,
         rows: Arc<dyn Rows>,
         head_rows: usize,

@@ -22,7 +22,7 @@ mod rows;
 mod service;
 mod share;
 
-pub use index::{Index, IndexedKv, Progress};
+pub use index::{HEAD_ROWS, Index, IndexedKv, Progress};
 pub use query::{Query, QueryError};
 pub use rows::{Rows, RowsPage, Run};
 pub use service::Service;

@@ -15,7 +15,7 @@ use tonic::Code;
 
 use super::{OBSERVE_PAUSE, User};
 use crate::client::CALL_TIMEOUT;
-use crate::clock::EPOCH;
+use crate::clock::{EPOCH, elapsed};
 use crate::program::{BATCHED, DELETED, NAMESPACE, QUICK, SCHEDULED, Script, TASK_QUEUE, WAITING};
 use crate::record::Event;
 use crate::workflow::proto;
@@ -135,12 +135,27 @@ impl User {
         while !is_gone(self.read(DELETED).await.map(drop)) {
             tokio::time::sleep(OBSERVE_PAUSE).await;
         }
-        while turmoil::sim_elapsed().unwrap_or_default() < crate::nemesis::CHAOS {
+        while elapsed() < crate::nemesis::CHAOS {
             tokio::time::sleep(OBSERVE_PAUSE).await;
             if self.read(DELETED).await.is_ok() {
                 let answer = "was deleted, and is there again".to_owned();
                 return self.record.push(Event::Denied { workflow_id: DELETED.to_owned(), answer });
             }
+        }
+    }
+
+    /// Lists while things break. On one page, since runs that close change their place.
+    pub(super) async fn glimpses(mut self) {
+        let request = wf::ListWorkflowExecutionsRequest { namespace: NAMESPACE.to_owned(), ..Default::default() };
+        while elapsed() < crate::nemesis::CHAOS {
+            tokio::time::sleep(OBSERVE_PAUSE).await;
+            let since = self.record.position();
+            let page: Result<wf::ListWorkflowExecutionsResponse, _> =
+                self.client.call("ListWorkflowExecutions", request.clone(), CALL_TIMEOUT).await;
+            let Ok(page) = page else { continue };
+            let executions =
+                page.executions.iter().filter_map(|info| Some((info.execution.clone()?.run_id, info.status())));
+            self.record.push(Event::Glimpsed { executions: executions.collect(), since });
         }
     }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use temporalio_protos::temporal::api::enums::v1::{EventType, ParentClosePolicy};
 
 use super::{OBSERVE_PAUSE, User};
+use crate::clock::elapsed;
 use crate::nemesis::CHAOS;
 use crate::program::{
     CANCELLED, Crowd, FINISH, JOINED, PARENT, Program, RESET, Script, TARGET, TERMINATED, UPDATED, WAITING, WORK,
@@ -141,7 +142,7 @@ impl User {
     pub(super) async fn watches(mut self, script: Rc<Script>) {
         self.client = self.client.hasty();
         for Program { workflow_id, .. } in script.programs.iter().cycle() {
-            if !script.is_watched || turmoil::sim_elapsed().unwrap_or_default() >= CHAOS {
+            if !script.is_watched || elapsed() >= CHAOS {
                 return;
             }
             tokio::time::sleep(GLANCE_PAUSE).await;
