@@ -42,13 +42,7 @@ const QUICK: &[Planted] = &[
     Planted::ListUnproved,
 ];
 /// Seeds that have found what the first ones do not: they are tried before the others.
-const HINTS: &[(Planted, u64)] = &[
-    (Planted::OneZone, 44),
-    (Planted::VoteTooSoon, 36),
-    (Planted::ForgetDeserted, 9),
-    (Planted::DoubleErrand, 61),
-    (Planted::ListUnproved, 65),
-];
+const HINTS: &[(Planted, u64)] = &[(Planted::OneZone, 44), (Planted::VoteTooSoon, 36), (Planted::ListUnproved, 65)];
 /// Seeds whose trace is compared with itself.
 const REPEATED_SEEDS: [u64; 3] = [1, 2, 3];
 

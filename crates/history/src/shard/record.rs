@@ -1,8 +1,8 @@
 //! From a decision to the rows that replicate it.
 
-use base::Planted;
 use std::cell::LazyCell;
 
+use base::Planted;
 use bytes::Bytes;
 use cluster::Feature;
 use execution::workflow::{Change, RowKey, State};
