@@ -109,6 +109,8 @@ moments! {
     ReadFailed,
     /// The same for a file of the log.
     LogReadFailed,
+    /// Several segments of the index for lists became one.
+    SegmentsMerged,
 }
 
 impl Reached {

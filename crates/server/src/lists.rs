@@ -25,7 +25,7 @@ pub(crate) struct Lists {
 impl Lists {
     pub(crate) fn of(kv: Arc<dyn Kv>, head_rows: usize) -> Result<Self, Error> {
         let rows: Arc<dyn Rows> = Arc::new(HistoryRows(VisibleRows::new(Arc::clone(&kv))));
-        let index = Index::with_heads(Arc::clone(&kv), Arc::clone(&rows), head_rows, memory::part())?;
+        let index = Index::new(Arc::clone(&kv), Arc::clone(&rows), head_rows, memory::part())?;
         Ok(Self { kv: Arc::new(IndexedKv::new(kv, index.clone())), rows, index })
     }
 }

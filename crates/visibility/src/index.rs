@@ -127,18 +127,8 @@ struct State {
 
 impl Index {
     /// The index of what is in `kv`: to be built, or read from there, by [`Index::run`]. What lists have read of it
-    /// stays in memory, up to `cache_bytes_max`.
-    pub fn new(kv: Arc<dyn Kv>, rows: Arc<dyn Rows>, cache_bytes_max: usize) -> Result<Self, Error> {
-        Self::with_heads(kv, rows, HEAD_ROWS, cache_bytes_max)
-    }
-
-    /// The same with another number than [`HEAD_ROWS`], so that few executions fill segments.
-    pub fn with_heads(
-        kv: Arc<dyn Kv>,
-        rows: Arc<dyn Rows>,
-        head_rows: usize,
-        cache_bytes_max: usize,
-    ) -> Result<Self, Error> {
+    /// stays in memory, up to `cache_bytes_max`. `head_rows` is [`HEAD_ROWS`], or less so that few executions fill segments.
+    pub fn new(kv: Arc<dyn Kv>, rows: Arc<dyn Rows>, head_rows: usize, cache_bytes_max: usize) -> Result<Self, Error> {
         assert!(upkeep::HEADS * head_rows <= ROWS_MAX, "what is sealed becomes one segment");
         // A piece is as large as a block of the store. Tests have smaller heads, and so meet both in small segments.
         let shelf =

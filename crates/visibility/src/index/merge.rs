@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use base::Reached;
 use storage::Batch;
 
 use super::part::Part;
@@ -30,6 +31,9 @@ impl Index {
             return Ok(false);
         };
         let new = self.merged(&namespace_id, &old)?;
+        if old.len() > 1 {
+            Reached::SegmentsMerged.note();
+        }
         let mut batch = Batch::default();
         let mut state = self.locked();
         let is_old = |part: &mut Part| old.iter().any(|old| Arc::ptr_eq(&old.stored, &part.stored));

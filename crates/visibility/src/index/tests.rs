@@ -352,10 +352,10 @@ async fn check(seed: u64) {
         write(&dice, &*memory, &*rows);
     }
     let head_rows = 1 + usize::try_from(dice.below(12)).expect("small");
-    let open =
-        || Index::with_heads(Arc::clone(&memory) as _, Arc::clone(&rows), head_rows, 1 << 20).expect("memory gives it");
+    let open = || Index::new(Arc::clone(&memory) as _, Arc::clone(&rows), head_rows, 1 << 20).expect("memory gives it");
     let walked = Arc::new(Stored { kv: Arc::clone(&memory), decoded: AtomicUsize::new(0), is_walked: true });
-    let unbuilt = Index::new(Arc::clone(&memory) as _, Arc::clone(&walked) as _, 0).expect("memory gives it");
+    let unbuilt =
+        Index::new(Arc::clone(&memory) as _, Arc::clone(&walked) as _, HEAD_ROWS, 0).expect("memory gives it");
     let walk = Service::new(walked, unbuilt, None);
     let mut index = open();
     let (mut retired, mut request) = (Vec::new(), dice.request());
@@ -430,7 +430,7 @@ impl Small {
     fn with_heads(head_rows: usize) -> Self {
         let memory = Arc::new(MemoryKv::new());
         let rows = Stored::in_store(&memory);
-        let index = Index::with_heads(memory, Arc::clone(&rows) as _, head_rows, 1 << 20).expect("memory gives it");
+        let index = Index::new(memory, Arc::clone(&rows) as _, head_rows, 1 << 20).expect("memory gives it");
         let small = Self { rows, index };
         small.catch_up();
         small
@@ -610,7 +610,7 @@ impl Aged {
     }
 
     fn open(rows: &Arc<Stored>) -> Index {
-        Index::with_heads(Arc::clone(&rows.kv) as _, Arc::clone(rows) as _, 4, 0).expect("memory gives it")
+        Index::new(Arc::clone(&rows.kv) as _, Arc::clone(rows) as _, 4, 0).expect("memory gives it")
     }
 
     fn write(&self, fill: impl FnOnce(&mut Batch)) {

@@ -96,8 +96,7 @@ async fn a_start_reads_a_row_once_and_keeps_no_memo_meanwhile() {
         write(&small, (run, WorkflowExecutionInfo { memo: Some(memo(8000)), ..info }));
     }
     let rows = &small.rows;
-    small.index =
-        Index::with_heads(Arc::clone(&rows.kv) as _, Arc::clone(rows) as _, HEAD, 0).expect("memory gives it");
+    small.index = Index::new(Arc::clone(&rows.kv) as _, Arc::clone(rows) as _, HEAD, 0).expect("memory gives it");
     small.index.build().expect("memory gives it");
     assert_eq!((small.index.locked().unsettled.len(), small.decoded()), (2, 2));
     assert_eq!((small.count().await, small.decoded()), (2, 2));

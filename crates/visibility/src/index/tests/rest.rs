@@ -41,7 +41,7 @@ fn pass(small: &Small, rounds: u32) {
 
 fn restarted(small: &Small) -> Small {
     let rows = Arc::clone(&small.rows);
-    let index = Index::with_heads(Arc::clone(&rows.kv) as _, Arc::clone(&rows) as _, 4, 0).expect("memory gives it");
+    let index = Index::new(Arc::clone(&rows.kv) as _, Arc::clone(&rows) as _, 4, 0).expect("memory gives it");
     let small = Small { rows, index };
     small.catch_up();
     small
@@ -165,7 +165,7 @@ async fn a_shortage_costs_the_index_only_if_the_inbox_runs_over_meanwhile() {
     for (more, is_kept) in [(0, true), (INBOX_MAX + 1, false)] {
         let rows = filled().rows;
         let kv = Arc::new(Short(Arc::clone(&rows.kv), AtomicBool::new(false)));
-        let index = Index::with_heads(Arc::clone(&kv) as _, Arc::clone(&rows) as _, 4, 0).expect("memory gives it");
+        let index = Index::new(Arc::clone(&kv) as _, Arc::clone(&rows) as _, 4, 0).expect("memory gives it");
         let small = Small { rows, index };
         small.catch_up();
         kv.1.store(true, Ordering::Relaxed);

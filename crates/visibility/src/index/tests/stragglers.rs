@@ -86,12 +86,12 @@ impl Weeks {
 
 fn started(kv: &Arc<MemoryKv>) -> Small {
     let rows = Stored::in_store(kv);
-    let index = Index::with_heads(Arc::clone(kv) as _, Arc::clone(&rows) as _, HEAD, 1 << 20);
+    let index = Index::new(Arc::clone(kv) as _, Arc::clone(&rows) as _, HEAD, 1 << 20);
     Small { rows, index: index.expect("memory gives it") }
 }
 
 async fn check_lists(Small { rows, index }: &Small) {
-    let unbuilt = Index::new(Arc::new(MemoryKv::new()), Arc::clone(rows) as _, 0).expect("memory gives it");
+    let unbuilt = Index::new(Arc::new(MemoryKv::new()), Arc::clone(rows) as _, HEAD_ROWS, 0).expect("memory gives it");
     let [walk, indexed] = [unbuilt, index.clone()].map(|index| Service::new(Arc::clone(rows) as _, index, None));
     let list = |page_size| Ask::List(ListExecutions { page_size, ..Default::default() });
     for (query, ask) in [
