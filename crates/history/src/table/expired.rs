@@ -1,6 +1,6 @@
 //! Table EXPIRED: `cell | 9 | ns | workflow id | run id -> empty`.
 //!
-//! The time of the run is over, but its namespace wants it in the archive first. Such rows wait as long as the archive
+//! The time of the run is over, but its namespace may want it in the archive first. Such rows wait as long as the archive
 //! is away, and no timer has to pass them by.
 
 use base::Cell;
