@@ -111,6 +111,10 @@ moments! {
     LogReadFailed,
     /// Several segments of the index for lists became one.
     SegmentsMerged,
+    /// A request to the archive, or its answer, was lost.
+    ArchiveFailed,
+    /// A run went to the archive between two pages of a reader.
+    ReadOnInArchive,
 }
 
 impl Reached {

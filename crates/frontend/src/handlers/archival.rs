@@ -5,7 +5,8 @@ use std::sync::Arc;
 use api::Error;
 use api::internal::visibility_request::Ask;
 use api::internal::{HistoryPageToken, ListArchived};
-use archive::{Archive, Archives, StoreError};
+use archive::{Archive, Archives, HistoryPage, StoreError};
+use base::Reached;
 use bytes::Bytes;
 use cluster::{Feature, Namespace};
 use prost::Message;
@@ -71,53 +72,72 @@ pub(super) struct Archived {
     archive: Archive,
     namespace_id: String,
     workflow_id: String,
-    run_id: String,
     events_max: usize,
-    /// The request goes on with what was begun there.
-    from: Option<u64>,
+    /// Of the pages before, which may have come from the shard.
+    token: HistoryPageToken,
 }
 
 impl Archived {
-    /// None: it is asked for what is here only.
+    /// None: it is asked for what is here only, or with a token that the shard will refuse.
     pub(super) fn of(call: &Call, namespace: &Namespace, request: &GetWorkflowExecutionHistoryRequest) -> Option<Self> {
         let uri = &namespace.config.history_archival_uri;
         let execution = request.execution.as_ref()?;
-        if uri.is_empty() || request.skip_archival || execution.run_id.is_empty() {
+        if uri.is_empty() || request.skip_archival {
             return None;
         }
-        let token = HistoryPageToken::decode(&request.next_page_token[..]).ok();
+        let mut token = HistoryPageToken::decode(&request.next_page_token[..]).ok()?;
+        if request.next_page_token.is_empty() {
+            token.run_id.clone_from(&execution.run_id);
+        }
+        if token.run_id.is_empty() || !execution.run_id.is_empty() && execution.run_id != token.run_id {
+            return None;
+        }
         Some(Self {
             archive: call.backend().archives().open(uri)?,
             namespace_id: namespace.id.as_str().to_owned(),
             workflow_id: execution.workflow_id.clone(),
-            run_id: execution.run_id.clone(),
             events_max: usize::try_from(request.maximum_page_size).unwrap_or(1),
-            from: token.map(|token| token.archived_from).filter(|from| *from > 0),
+            token,
         })
     }
 
     pub(super) fn is_begun(&self) -> bool {
-        self.from.is_some()
+        self.token.archived_from > 0
     }
 
     /// None: it is not there.
     pub(super) async fn page(&self) -> Result<Option<Bytes>, Error> {
-        let run = (self.namespace_id.as_str(), self.workflow_id.as_str(), self.run_id.as_str());
-        let read = self.archive.read_history(run, self.from.unwrap_or(0), self.events_max).await;
-        let Some(page) = read.map_err(unavailable)? else { return Ok(None) };
+        let mut from = self.token.archived_from;
+        // Events are numbered from 1, without a gap.
+        let mut seen = usize::try_from(self.token.first_event_id.saturating_sub(1)).unwrap_or(0);
+        while seen > 0 {
+            Reached::ReadOnInArchive.note();
+            let Some(page) = self.read(from, seen).await? else { return Ok(None) };
+            let Some(next) = page.next else { return self.answer(History::default(), None).map(Some) };
+            (from, seen) = (next, seen - archive::events(&page.history).count());
+        }
+        let Some(page) = self.read(from, self.events_max).await? else { return Ok(None) };
         let history = History::decode(page.history).map_err(|error| Error::Internal(error.to_string()))?;
-        let token = page.next.map(|next| HistoryPageToken {
-            run_id: self.run_id.clone(),
+        self.answer(history, page.next).map(Some)
+    }
+
+    async fn read(&self, from: u64, events_max: usize) -> Result<Option<HistoryPage>, Error> {
+        let run = (self.namespace_id.as_str(), self.workflow_id.as_str(), self.token.run_id.as_str());
+        self.archive.read_history(run, from, events_max).await.map_err(unavailable)
+    }
+
+    fn answer(&self, history: History, next: Option<u64>) -> Result<Bytes, Error> {
+        let token = next.map(|next| HistoryPageToken {
+            run_id: self.token.run_id.clone(),
             archived_from: next,
             ..HistoryPageToken::default()
         });
-        let response = GetWorkflowExecutionHistoryResponse {
+        encoded(&GetWorkflowExecutionHistoryResponse {
             history: Some(history),
             next_page_token: token.map(|token| token.encode_to_vec()).unwrap_or_default(),
             archived: true,
             ..GetWorkflowExecutionHistoryResponse::default()
-        };
-        encoded(&response).map(Some)
+        })
     }
 }
 

@@ -3,9 +3,11 @@
 use std::sync::Arc;
 
 use api::Error;
+use api::internal::HistoryPageToken;
 use archive::{Archives, MemoryStore, Store};
 use bytes::Bytes;
 use cluster::Feature;
+use frontend::Service;
 use prost::Message as _;
 use temporalio_protos::temporal::api::common::v1::WorkflowExecution;
 use temporalio_protos::temporal::api::enums::v1::ArchivalState;
@@ -75,8 +77,8 @@ async fn only_archives_of_the_server_can_be_used_and_not_during_an_upgrade() {
     assert_eq!(updated.config.unwrap().history_archival_uri, "memory:/a");
 }
 
-#[tokio::test]
-async fn a_history_that_is_gone_here_is_read_from_the_archive() {
+/// Has five events of the run in the archive. The request is for its first two.
+async fn with_archived_run() -> (Arc<Fake>, Service, GetWorkflowExecutionHistoryRequest) {
     let (fake, store) = (Fake::new(), MemoryStore::default());
     *fake.archives.lock().unwrap() = archives(&store);
     let service = fake.service();
@@ -89,27 +91,68 @@ async fn a_history_that_is_gone_here_is_read_from_the_archive() {
     }
     upload.finish().await.unwrap();
     let execution = Some(WorkflowExecution { workflow_id: "w".into(), run_id: RUN.into() });
-    let mut request = GetWorkflowExecutionHistoryRequest {
+    let request = GetWorkflowExecutionHistoryRequest {
         namespace: "default".into(),
         execution,
         maximum_page_size: 2,
         ..Default::default()
     };
-    let gone = || Err(Error::NotFound("gone".to_owned()));
-    fake.will_answer(Ok(Bytes::new()));
-    let here: GetWorkflowExecutionHistoryResponse = ask(&service, "GetWorkflowExecutionHistory", &request).await;
-    assert!(!here.archived);
-    fake.will_answer(gone());
+    (fake, service, request)
+}
+
+fn gone() -> Result<Bytes, Error> {
+    Err(Error::NotFound("gone".to_owned()))
+}
+
+/// Of all pages from that one on.
+async fn archived_events(service: &Service, mut request: GetWorkflowExecutionHistoryRequest) -> Vec<i64> {
     let mut seen = Vec::new();
     loop {
-        let page: GetWorkflowExecutionHistoryResponse = ask(&service, "GetWorkflowExecutionHistory", &request).await;
+        let page: GetWorkflowExecutionHistoryResponse = ask(service, "GetWorkflowExecutionHistory", &request).await;
         assert!(page.archived);
         seen.extend(page.history.unwrap().events.into_iter().map(|event| event.event_id));
         request.next_page_token = page.next_page_token;
         if request.next_page_token.is_empty() {
-            break;
+            return seen;
         }
     }
+}
+
+/// Found by the simulation: such a reader was given all events from the first on.
+#[tokio::test]
+async fn who_has_begun_to_read_here_goes_on_in_the_archive() {
+    let (fake, service, request) = with_archived_run().await;
+    // A reader of the current run names none.
+    for (run_id, first_event_id) in [RUN, ""].into_iter().flat_map(|run_id| (1..=7).map(move |first| (run_id, first))) {
+        let token = HistoryPageToken { run_id: RUN.into(), first_event_id, ..Default::default() };
+        let request = GetWorkflowExecutionHistoryRequest {
+            execution: Some(WorkflowExecution { workflow_id: "w".into(), run_id: run_id.into() }),
+            next_page_token: token.encode_to_vec(),
+            ..request.clone()
+        };
+        fake.will_answer(gone());
+        assert_eq!(archived_events(&service, request).await, Vec::from_iter(first_event_id..=5));
+    }
+}
+
+#[tokio::test]
+async fn a_place_in_the_archive_is_of_one_run() {
+    let (fake, service, mut request) = with_archived_run().await;
+    let token = HistoryPageToken { run_id: OTHER_RUN.into(), archived_from: 4, ..Default::default() };
+    request.next_page_token = token.encode_to_vec();
+    fake.will_answer(Err(Error::InvalidArgument("of another run".to_owned())));
+    let status = call(&service, "GetWorkflowExecutionHistory", &request).await.expect_err("the shard refuses it");
+    assert_eq!(status.message(), "of another run");
+}
+
+#[tokio::test]
+async fn a_history_that_is_gone_here_is_read_from_the_archive() {
+    let (fake, service, mut request) = with_archived_run().await;
+    fake.will_answer(Ok(Bytes::new()));
+    let here: GetWorkflowExecutionHistoryResponse = ask(&service, "GetWorkflowExecutionHistory", &request).await;
+    assert!(!here.archived);
+    fake.will_answer(gone());
+    let seen = archived_events(&service, request.clone()).await;
     assert_eq!((seen, fake.history.lock().unwrap().len()), (vec![1, 2, 3, 4, 5], 2));
     request.skip_archival = true;
     fake.will_answer(gone());
