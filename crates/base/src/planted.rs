@@ -82,6 +82,8 @@ defects! {
     TrustOldWishes,
     /// Who was the leader once answers for lists.
     ListUnproved,
+    /// A run goes though the archive has failed to take it.
+    RemoveUnarchived,
 }
 
 impl Planted {

@@ -5,10 +5,9 @@
 
 use std::cell::Cell;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 
-use archive::{Archives, MemoryStore};
+use archive::Archive;
 use base::ShardId;
 use futures_util::FutureExt as _;
 use prost::Message as _;
@@ -32,24 +31,17 @@ const OUTAGE_MILLIS: i64 = 8 * 24 * 3600 * 1000;
 const CUT_AT_MILLIS: std::ops::Range<u64> = 100..2_000;
 /// For each of its two parts.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
-const ARCHIVE_URI: &str = "memory:/archive";
 /// Of the one row of a shard that is of no execution: it names the namespaces that were deleted last.
 const RECLAIMED_KEY_BYTES: usize = 3;
 /// Of the index for lists: its segments, which of their rows count, and their columns.
 const SEGMENT_PREFIXES: [[u8; 2]; 3] = [[0xF2, 1], [0xF2, 2], [0xF2, 4]];
-
-/// What all nodes of a run share. Two in five have none.
-pub(crate) fn archives(seed: u64) -> Archives {
-    let place = (ARCHIVE_URI.to_owned(), Arc::new(MemoryStore::default()) as _);
-    Archives::new((seed / 5 % 5 < 3).then_some(place).into_iter().collect())
-}
 
 pub(crate) struct Expiry<'a, 'b> {
     pub(crate) seed: u64,
     pub(crate) sim: &'a mut turmoil::Sim<'b>,
     pub(crate) machines: &'a mut Machines,
     pub(crate) record: &'a Record,
-    pub(crate) archives: &'a Archives,
+    pub(crate) archive: Option<Archive>,
 }
 
 impl Expiry<'_, '_> {
@@ -57,7 +49,7 @@ impl Expiry<'_, '_> {
         let mut rng = StdRng::seed_from_u64(self.seed ^ 0x6578_7069_7279_2121);
         let nodes: Vec<_> = (0..self.machines.all.len()).filter(|node| !self.record.has_left(*node)).collect();
         let [early, late] = [(); 2].map(|()| *nodes.choose(&mut rng).expect("a majority is left"));
-        let Some(archive) = self.archives.open(ARCHIVE_URI) else { return self.outlast(&nodes, late, &mut rng) };
+        let Some(archive) = self.archive.take() else { return self.outlast(&nodes, late, &mut rng) };
         if nodes.len() >= COPIES {
             self.strike(Fault::PowerCut(early));
         }

@@ -6,6 +6,7 @@
 //! run in the same process would not be the same run.
 
 mod agree;
+mod archives;
 mod case;
 mod circles;
 mod client;

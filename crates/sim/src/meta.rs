@@ -40,6 +40,7 @@ const QUICK: &[Planted] = &[
     Planted::LeaveHistory,
     Planted::TrustOldWishes,
     Planted::ListUnproved,
+    Planted::RemoveUnarchived,
 ];
 /// Seeds that have found what the first ones do not: they are tried before the others.
 const HINTS: &[(Planted, u64)] = &[(Planted::OneZone, 44), (Planted::VoteTooSoon, 36), (Planted::ListUnproved, 65)];

@@ -55,6 +55,8 @@ pub(crate) const BATCHED: &str = "batched";
 /// A namespace whose retention is over within a run, and its one workflow.
 pub(crate) const BRIEF: &str = "brief";
 pub(crate) const BRIEF_RETENTION: Duration = Duration::from_secs(5);
+/// The same, which wants its runs archived.
+pub(crate) const ARCHIVED: &str = "archived";
 /// A namespace that is deleted, and what the ids of its workflows begin with.
 pub(crate) const DOOMED: &str = "doomed";
 

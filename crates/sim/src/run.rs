@@ -16,7 +16,7 @@ use crate::nemesis::{self, CHAOS, Fault, LATENCY_MAX};
 use crate::node::Life;
 use crate::record::{Counts, Record, say};
 use crate::watchdog::{self, Watch};
-use crate::{agree, circles, expiry, invariants, users};
+use crate::{agree, archives, circles, expiry, invariants, users};
 
 /// Clients know only them; one more may join.
 pub(crate) const FOUNDERS: usize = 3;
@@ -90,7 +90,7 @@ fn simulate(case: &Case, record: &Record) -> Result<(), String> {
     if !seed.is_multiple_of(4) {
         Mishap::let_loose(seed);
     }
-    let (mut machines, archives) = (Machines::new(seed, case.nodes()), expiry::archives(seed));
+    let (mut machines, (archives, archive)) = (Machines::new(seed, case.nodes()), archives::of(seed));
     let mut sim = turmoil::Builder::new()
         .rng_seed(seed)
         .epoch(UNIX_EPOCH + EPOCH)
@@ -136,7 +136,7 @@ fn simulate(case: &Case, record: &Record) -> Result<(), String> {
             });
             let patience = if case.moves.is_some() { SETTLEMENT } else { AGREEMENT };
             agree::settle(&mut sim, &mut machines, record, patience)?;
-            return Expiry { seed, sim: &mut sim, machines: &mut machines, record, archives: &archives }.run();
+            return Expiry { seed, sim: &mut sim, machines: &mut machines, record, archive }.run();
         }
         if sim.elapsed() > CHAOS + LIVENESS {
             return Err(format!("liveness violated: not everything is complete {LIVENESS:?} after the healing"));

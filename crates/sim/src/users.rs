@@ -1,6 +1,7 @@
 //! The users of the simulated cluster: they start workflows, interfere with them, read
 //! histories and write down what they were promised.
 
+mod archived;
 pub(crate) mod chains;
 mod leftovers;
 mod requests;
@@ -82,6 +83,7 @@ fn stories(script: &Rc<Script>, mut user: impl FnMut() -> User) -> Vec<(String, 
     add("namespaces", Box::pin(user().deletes_namespace(Rc::clone(script))));
     add("namespaces", Box::pin(user().fills_namespace()));
     add("glimpses", Box::pin(user().glimpses()));
+    add("archives", Box::pin(user().archives()));
     stories
 }
 

@@ -218,7 +218,9 @@ impl Leader {
             Err(_) => return Ok(()),
         };
         self.archival.under_way.remove(&run);
-        if let Err(error) = result {
+        if let Err(error) = result
+            && !Planted::RemoveUnarchived.is_on()
+        {
             self.pause_archival(&run, &error);
             return Ok(());
         }

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use temporalio_protos::temporal::api::common::v1::WorkflowExecution;
-use temporalio_protos::temporal::api::enums::v1::{WorkflowIdConflictPolicy, WorkflowIdReusePolicy};
+use temporalio_protos::temporal::api::enums::v1::{ArchivalState, WorkflowIdConflictPolicy, WorkflowIdReusePolicy};
 use temporalio_protos::temporal::api::operatorservice::v1 as operator;
 use temporalio_protos::temporal::api::workflowservice::v1 as wf;
 use tonic::{Code, Status};
@@ -21,18 +21,18 @@ use crate::workflow::proto;
 /// Those end, too, of which nobody was told.
 const RUN_TIMEOUT: Duration = Duration::from_secs(3);
 /// So that the last ones go while things still break.
-const STARTS_END: Duration = Duration::from_secs(12);
+pub(super) const STARTS_END: Duration = Duration::from_secs(12);
 /// By then every node has heard of the namespaces.
 const ALL_HAVE_HEARD: Duration = CHAOS.saturating_add(Duration::from_secs(15));
 
 impl User {
     /// One id has run after run, while the earlier ones are removed.
     pub(super) async fn expires(mut self) {
-        self.register(BRIEF).await;
+        self.register(BRIEF, ArchivalState::Disabled).await;
         let mut runs: Vec<String> = Vec::new();
         for turn in 0.. {
             if turn == 0 || elapsed() < STARTS_END {
-                runs.extend(self.start_brief(turn).await);
+                runs.extend(self.start_brief(BRIEF, turn).await);
             }
             let Some(newest) = runs.last() else { return };
             if self.look("").await == Some(Sight::Gone) && self.look(newest).await.is_some_and(Sight::is_there) {
@@ -49,13 +49,14 @@ impl User {
         }
     }
 
-    async fn start_brief(&mut self, turn: usize) -> Option<String> {
+    /// The workflow has the name of its namespace.
+    pub(super) async fn start_brief(&mut self, name: &str, turn: usize) -> Option<String> {
         let request = wf::StartWorkflowExecutionRequest {
-            namespace: BRIEF.to_owned(),
+            namespace: name.to_owned(),
             workflow_run_timeout: Some(proto(RUN_TIMEOUT)),
             workflow_id_reuse_policy: WorkflowIdReusePolicy::AllowDuplicate.into(),
             workflow_id_conflict_policy: WorkflowIdConflictPolicy::TerminateExisting.into(),
-            ..Self::start_of(BRIEF, WAITING, turn)
+            ..Self::start_of(name, WAITING, turn)
         };
         let asked = elapsed();
         loop {
@@ -68,7 +69,7 @@ impl User {
                 }
                 Err(status) if is_unknown_namespace(&status) => tokio::time::sleep(RETRY_PAUSE).await,
                 Err(status) => {
-                    self.denied(BRIEF, "start", &status);
+                    self.denied(name, "start", &status);
                     return None;
                 }
             }
@@ -99,13 +100,8 @@ impl User {
 
     /// A namespace is deleted, and at last forgotten.
     pub(super) async fn deletes_namespace(mut self, script: Rc<Script>) {
-        self.register(DOOMED).await;
-        let id = loop {
-            match self.describe_namespace(DOOMED, "").await {
-                Ok(described) => break described.namespace_info.unwrap_or_default().id,
-                Err(_) => tokio::time::sleep(RETRY_PAUSE).await,
-            }
-        };
+        self.register(DOOMED, ArchivalState::Disabled).await;
+        let id = self.described(DOOMED).await.namespace_info.unwrap_or_default().id;
         tokio::time::sleep(script.pauses[0].saturating_sub(elapsed())).await;
         let request = operator::DeleteNamespaceRequest { namespace_id: id.clone(), ..Default::default() };
         loop {
@@ -138,16 +134,28 @@ impl User {
         }
     }
 
-    async fn register(&mut self, namespace: &str) {
+    pub(super) async fn register(&mut self, namespace: &str, archival: ArchivalState) {
         let request = wf::RegisterNamespaceRequest {
             namespace: namespace.to_owned(),
             workflow_execution_retention_period: Some(proto(BRIEF_RETENTION)),
+            history_archival_state: archival.into(),
+            visibility_archival_state: archival.into(),
             ..Default::default()
         };
         let answer: Result<wf::RegisterNamespaceResponse, _> = self.client.insist("RegisterNamespace", request).await;
         // An unacknowledged attempt may have registered it.
         if let Some(status) = answer.err().filter(|status| status.code() != Code::AlreadyExists) {
             self.denied(namespace, "register", &status);
+        }
+    }
+
+    /// By the first node that has heard of it.
+    pub(super) async fn described(&mut self, namespace: &str) -> wf::DescribeNamespaceResponse {
+        loop {
+            match self.describe_namespace(namespace, "").await {
+                Ok(described) => return described,
+                Err(_) => tokio::time::sleep(RETRY_PAUSE).await,
+            }
         }
     }
 
