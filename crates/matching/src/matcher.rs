@@ -288,10 +288,6 @@ impl<P, K: Ord + Clone, T> Partition<P, K, T> {
         !self.pollers.is_empty() || self.last_poll.is_some_and(|last| now < last + window)
     }
 
-    pub(crate) fn ever_polled(&self) -> bool {
-        self.last_poll.is_some()
-    }
-
     fn offer(&mut self, task: Task<K, T>) {
         if self.knows(&task.key) {
             // Shards offer again when in doubt; the first offer stands.

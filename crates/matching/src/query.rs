@@ -20,7 +20,7 @@ use crate::Handle;
 use crate::key::Key;
 use crate::matcher::{Input, Place, Rank, Task};
 use crate::poll::{Started, is_passing, to_shard};
-use crate::state::{QueryEnd, TaskKey, Work, exhausted};
+use crate::state::{QueryEnd, TaskKey, Work, exhausted, moved};
 
 /// How long a query waits when its caller does not say.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -63,10 +63,23 @@ impl Handle {
         query: DispatchQuery,
         deadline: Instant,
     ) -> Result<DispatchQueryResponse, Error> {
+        let response = self.await_answer(&key, namespace, query, deadline).await?;
+        // Only the owner knows whether workers poll. Who is refused by a sticky queue asks the normal one.
+        let is_guess = response.no_poller && !key.sticky && !self.inner.upstream.owns(&key.to_proto());
+        if is_guess { Err(moved()) } else { Ok(response) }
+    }
+
+    async fn await_answer(
+        &self,
+        key: &Key,
+        namespace: &str,
+        query: DispatchQuery,
+        deadline: Instant,
+    ) -> Result<DispatchQueryResponse, Error> {
         let timeout = query.timeout.and_then(|timeout| Duration::try_from(timeout).ok()).unwrap_or(DEFAULT_TIMEOUT);
         let end = deadline.min(Instant::now() + timeout);
         let no_poller = DispatchQueryResponse { answer: None, no_poller: true };
-        let Some(mut waiting) = self.enqueue_query(&key, namespace, query)? else {
+        let Some(mut waiting) = self.enqueue_query(key, namespace, query)? else {
             return Ok(no_poller);
         };
         if let Some(patience) = waiting.patience
@@ -74,12 +87,12 @@ impl Handle {
         {
             return response(ended);
         }
-        if !self.polled_recently(&key) {
+        if !self.polled_recently(key) {
             return Ok(no_poller);
         }
         match timeout_at(end, &mut waiting.answer).await {
             Ok(ended) => response(ended),
-            Err(_) if self.polled_recently(&key) => Err(Error::DeadlineExceeded),
+            Err(_) if self.polled_recently(key) => Err(Error::DeadlineExceeded),
             Err(_) => Ok(no_poller),
         }
     }
@@ -106,7 +119,7 @@ impl Handle {
         let window = if key.sticky { config.sticky_poller_window } else { config.query_poller_window };
         let grace_end = slot.loaded + config.query_poller_grace;
         let polled = slot.matcher.polled_within(window, now);
-        let fresh = !key.sticky && !slot.matcher.ever_polled() && now < grace_end;
+        let fresh = !key.sticky && now < grace_end;
         if !polled && !fresh {
             return Ok(None);
         }

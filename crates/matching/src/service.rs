@@ -379,7 +379,7 @@ impl Handle {
         self.registry().expire(now);
     }
 
-    /// Ends the polls of what has moved to another node: they find the way by themselves.
+    /// Ends the polls and queries of what has moved to another node: they find the way by themselves.
     /// The tasks stay for a while, because views of the cluster differ for a moment and a
     /// shard that saw no move offers nothing again; one that did is refused nothing but a
     /// second start.
@@ -391,10 +391,13 @@ impl Handle {
             let mut state = self.lock();
             let Some(slot) = state.partitions.get_mut(key) else { continue };
             if owned {
-                slot.disowned = None;
+                if slot.disowned.take().is_some() {
+                    slot.loaded = now;
+                }
             } else if slot.disowned.is_none() {
                 debug!(task_queue = key.task_queue, "the partition moved to another node");
                 slot.disowned = Some(now);
+                state.turn_queries_away(key);
                 let effects = state.step(key, Input::EndAll, now);
                 drop(state);
                 self.settle(effects);

@@ -122,7 +122,7 @@ pub(crate) enum Delivery {
 pub(crate) enum QueryEnd {
     Answer(Box<RespondQueryTaskCompletedRequest>),
     NoPoller,
-    /// Its history is not to be had any more.
+    /// Its history is not to be had any more, or its partition has moved.
     Failed(Error),
 }
 
@@ -165,6 +165,7 @@ pub(crate) struct Slot {
     pub decisions: Limiter,
     /// When the matcher is to be woken, as noted in [`State::wakes`].
     wake_at: Option<Duration>,
+    /// Or when it has come back from another node.
     pub loaded: Duration,
     pub used: Duration,
     /// Since when another node owns the partition.
@@ -428,12 +429,26 @@ impl State {
 
     /// Ends all polls of a partition, drops its tasks and forgets it. The shards hear that something was lost.
     pub(crate) fn close(&mut self, key: &Key, now: Duration) -> Effects {
+        self.turn_queries_away(key);
         let effects = self.step(key, Input::Close, now);
         self.leases.break_all();
         if let Some(at) = self.partitions.remove(key).and_then(|slot| slot.wake_at) {
             self.wakes.remove(&(at, key.clone()));
         }
         effects
+    }
+
+    /// Those that no worker has yet, when the workers go elsewhere. Nobody else would offer them there: their callers ask again.
+    pub(crate) fn turn_queries_away(&mut self, key: &Key) {
+        let Some(slot) = self.partitions.get(key).filter(|_| !self.queries.is_empty()) else { return };
+        for (_, work) in slot.matcher.unmatched() {
+            if let Work::Query { id, .. } = work
+                && let Some(waiting) = self.queries.remove(id)
+            {
+                // A caller that is gone needs no answer.
+                let _ = waiting.send(QueryEnd::Failed(moved()));
+            }
+        }
     }
 
     /// The parked polls of one worker, in all queues of its namespace, and who they said they are.
@@ -455,6 +470,11 @@ impl State {
             }
         }
     }
+}
+
+/// Clients ask again, which they do not when they hear that nobody polls.
+pub(crate) fn moved() -> Error {
+    Error::Unavailable("the task queue has moved to another node".to_owned())
 }
 
 /// A bound of this node was reached; the caller comes back later.

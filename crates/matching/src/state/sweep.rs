@@ -45,6 +45,9 @@ impl State {
             let Some(slot) = self.partitions.get_mut(&key) else { continue };
             slot.line.expire(now);
             let has_moved = slot.disowned.is_some_and(|since| now >= since + config.disowned_keep);
+            if slot.disowned.is_some() {
+                self.turn_queries_away(&key);
+            }
             all.push(self.step(&key, Input::Wake, now));
             if has_moved {
                 all.push(self.close(&key, now));

@@ -7,6 +7,7 @@ use temporalio_protos::temporal::api::workflowservice::v1::{
 };
 
 use super::*;
+use crate::state::moved;
 
 pub(super) fn query() -> Request {
     let task = PollWorkflowTaskQueueResponse { attempt: 5, ..Default::default() };
@@ -81,6 +82,44 @@ async fn a_query_is_answered_by_the_worker_that_gets_it() {
         assert_eq!(asked.await, Ok(Response::Query(Box::new(expected))));
         let again = bed.call(key(WF, false), respond).await;
         assert!(matches!(again, Err(Error::NotFound(_))));
+    })
+    .await;
+}
+
+/// It used to wait for its deadline, or to hear that nobody polls.
+#[tokio::test(start_paused = true)]
+async fn a_query_whose_workers_go_to_another_node_is_to_be_asked_again() {
+    let moves: [fn(&Bed); 2] = [|bed| bed.owned(false, 1), |bed| bed.shutdown.cancel()];
+    for goes in moves {
+        with_service(|bed| async move {
+            bed.poll(WF, false, "a").await.abort();
+            settle().await;
+            let (started, mut asked) = (Instant::now(), std::pin::pin!(bed.call(key(WF, false), query())));
+            assert!(futures_util::poll!(&mut asked).is_pending());
+            goes(&bed);
+            assert_eq!(asked.await, Err(moved()));
+            assert!(started.elapsed() < Duration::from_secs(1));
+        })
+        .await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_its_owner_says_that_nobody_polls_a_queue() {
+    with_service(|bed| async move {
+        bed.poll(WF, false, "a").await.abort();
+        bed.owned(false, 1);
+        settle().await;
+        assert_eq!(bed.call(key(WF, false), query()).await, Err(moved()), "it comes after the move");
+        pass(22).await;
+        assert_eq!(bed.call(key(WF, false), query()).await, Err(moved()), "no worker was seen for long");
+        // The queue comes back, and its workers get a moment to do so, too.
+        bed.owned(true, 2);
+        settle().await;
+        let mut asked = std::pin::pin!(bed.call(key(WF, false), query()));
+        assert!(futures_util::poll!(&mut asked).is_pending());
+        pass(1).await;
+        assert!(!bed.poll(WF, false, "a").await.await.unwrap().unwrap().is_empty());
     })
     .await;
 }
