@@ -115,6 +115,10 @@ moments! {
     ArchiveFailed,
     /// A run went to the archive between two pages of a reader.
     ReadOnInArchive,
+    /// A worker got an activity with the answer to its workflow task.
+    EagerActivity,
+    /// The same for the next workflow task.
+    EagerWorkflowTask,
 }
 
 impl Reached {

@@ -157,7 +157,7 @@ where
     Res: Message + Default + 'static,
 {
     let service = match method {
-        "DeleteNamespace" => "operatorservice.v1.OperatorService",
+        "AddSearchAttributes" | "DeleteNamespace" => "operatorservice.v1.OperatorService",
         _ => "workflowservice.v1.WorkflowService",
     };
     let path = format!("/temporal.api.{service}/{method}");

@@ -50,6 +50,13 @@ pub(crate) const DELETED: &str = "deleted";
 pub(crate) const REUSED: &str = "reused";
 /// A schedule, and what the ids of its workflows begin with.
 pub(crate) const SCHEDULED: &str = "scheduled";
+/// The same of a schedule that only acts when it is told to.
+pub(crate) const TRIGGERED: &str = "triggered";
+/// Says how many signals it has.
+pub(crate) const QUERIED: &str = "queried";
+pub(crate) const UPDATED_WITH_START: &str = "updated-with-start";
+/// The value of a search attribute, and what the ids of those begin with that have it.
+pub(crate) const TAGGED: &str = "tagged";
 /// A batch job, and what the ids of its workflows begin with.
 pub(crate) const BATCHED: &str = "batched";
 /// A namespace whose retention is over within a run, and its one workflow.

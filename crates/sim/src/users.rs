@@ -2,8 +2,10 @@
 //! histories and write down what they were promised.
 
 mod archived;
+mod asking;
 pub(crate) mod chains;
 mod leftovers;
+mod operators;
 mod requests;
 mod reuse;
 mod services;
@@ -84,6 +86,13 @@ fn stories(script: &Rc<Script>, mut user: impl FnMut() -> User) -> Vec<(String, 
     add("namespaces", Box::pin(user().fills_namespace()));
     add("glimpses", Box::pin(user().glimpses()));
     add("archives", Box::pin(user().archives()));
+    add("queries", Box::pin(user().queries()));
+    for rival in 0..RIVALS {
+        add("updates-with-start", Box::pin(user().updates_with_start(Rc::clone(script), rival)));
+    }
+    add("pauses-activities", Box::pin(user().pauses_activities(Rc::clone(script))));
+    add("triggers", Box::pin(user().triggers()));
+    add("searches", Box::pin(user().searches(Rc::clone(script))));
     stories
 }
 
@@ -201,7 +210,11 @@ impl User {
     }
 
     fn denied(&self, workflow_id: &str, what: &str, status: &Status) {
-        let answer = format!("{what}: {:?} {}", status.code(), status.message());
+        self.wrong(workflow_id, format!("{what}: {:?} {}", status.code(), status.message()));
+    }
+
+    /// A user was told what cannot be.
+    fn wrong(&self, workflow_id: &str, answer: String) {
         self.record.push(Event::Denied { workflow_id: workflow_id.to_owned(), answer });
     }
 

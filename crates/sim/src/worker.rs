@@ -6,27 +6,36 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use base::Reached;
+use temporalio_protos::temporal::api::command::v1::command::Attributes;
 use temporalio_protos::temporal::api::common::v1::{Payloads, WorkflowExecution};
-use temporalio_protos::temporal::api::enums::v1::{EventType, TaskQueueKind};
+use temporalio_protos::temporal::api::enums::v1::{EventType, QueryResultType, TaskQueueKind, WorkflowTaskFailedCause};
 use temporalio_protos::temporal::api::failure::v1::{ApplicationFailureInfo, Failure, failure::FailureInfo};
 use temporalio_protos::temporal::api::history::v1::HistoryEvent;
+use temporalio_protos::temporal::api::query::v1::WorkflowQueryResult;
 use temporalio_protos::temporal::api::taskqueue::v1::{StickyExecutionAttributes, TaskQueue};
 use temporalio_protos::temporal::api::workflowservice::v1 as wf;
 use tonic::Status;
 
 use crate::client::{Client, definite, pages};
 use crate::clock::elapsed;
-use crate::program::{NAMESPACE, Program, Script, TASK_QUEUE};
+use crate::program::{NAMESPACE, Script, TASK_QUEUE};
 use crate::record::{Event, Record};
 use crate::workflow::{self, payloads, proto};
 
-const POLL_TIMEOUT: Duration = Duration::from_secs(6);
+pub(crate) const POLL_TIMEOUT: Duration = Duration::from_secs(6);
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 const STICKY_TIMEOUT: Duration = Duration::from_secs(2);
 /// Each shift begins with a break.
 const SHIFT: Duration = Duration::from_secs(3);
 const BREAK: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(50);
+/// Of workflow tasks, about.
+const FAILS_EVERY: u64 = 17;
+/// As for a local activity that takes long.
+const GOES_ON_EVERY: u64 = 7;
+
+type Task = wf::PollWorkflowTaskQueueResponse;
 
 /// A worker process: it keeps the histories of its workflows, so that it can be sent only
 /// what is new, on a queue of its own.
@@ -40,8 +49,10 @@ pub(crate) struct Worker {
     wished_queue: Option<TaskQueue>,
     /// With the others, so that tasks pile up.
     takes_breaks: bool,
-    /// Makes results that were never given before.
-    results: Rc<Cell<u64>>,
+    /// Asks for activities and the next task with its answer. Now and then it fails a task, or wants another at once.
+    is_like_an_sdk: bool,
+    /// Of its tasks and results: none is given twice.
+    numbers: Rc<Cell<u64>>,
     index: u64,
     record: Record,
 }
@@ -64,7 +75,8 @@ impl Worker {
             sticky_queue,
             wished_queue,
             takes_breaks,
-            results: Rc::default(),
+            is_like_an_sdk: seed / 3 % 4 > index,
+            numbers: Rc::default(),
             index,
             record,
         }
@@ -85,59 +97,126 @@ impl Worker {
                 identity: "sim-worker".to_owned(),
                 ..Default::default()
             };
-            let polled: Result<wf::PollWorkflowTaskQueueResponse, _> =
-                client.call("PollWorkflowTaskQueue", request, POLL_TIMEOUT).await;
+            let polled: Result<Task, _> = client.call("PollWorkflowTaskQueue", request, POLL_TIMEOUT).await;
             match polled {
-                Ok(task) if !task.task_token.is_empty() => self.workflow_task(&mut client, task).await,
-                Ok(_) => {}
+                Ok(task) if task.task_token.is_empty() => {}
+                Ok(task) if task.query.is_some() => drop(self.query_task(&mut client, task).await),
+                Ok(mut task) => {
+                    while let Some(next) = self.workflow_task(&mut client, task).await {
+                        Reached::EagerWorkflowTask.note();
+                        task = next;
+                    }
+                }
                 Err(_) => tokio::time::sleep(PAUSE).await,
             }
         }
     }
 
-    async fn workflow_task(&self, client: &mut Client, task: wf::PollWorkflowTaskQueueResponse) {
+    /// Returns the next one, if that came with the answer.
+    async fn workflow_task(&self, client: &mut Client, task: Task) -> Option<Task> {
         let execution = task.workflow_execution.clone().unwrap_or_default();
         let WorkflowExecution { workflow_id, run_id } = execution.clone();
-        let (token, started_event_id) = (task.task_token.clone(), task.started_event_id);
+        let (task_token, started_event_id) = (task.task_token.clone(), task.started_event_id);
         let workflow_type = task.workflow_type.clone().unwrap_or_default().name;
-        let messages = task.messages.clone();
+        let (messages, queries) = (task.messages.clone(), Vec::from_iter(task.queries.keys().cloned()));
         // Without all of it nothing can be decided; the task will time out.
-        let Some(mut events) = self.history(client, execution, task).await else { return };
-        let mut fresh = || {
-            self.results.set(self.results.get() + 1);
-            format!("worker {} result {}", self.index, self.results.get())
-        };
+        let mut events = self.history(client, execution, task).await?;
+        let turn = self.next_number();
+        if self.is_like_an_sdk && turn.is_multiple_of(FAILS_EVERY) {
+            fail(client, task_token).await;
+            return None;
+        }
+        let mut fresh = || format!("worker {} result {}", self.index, self.next_number());
         let task = workflow::Task {
             workflow_id: &workflow_id,
             workflow_type: &workflow_type,
             events: &events,
             messages: &messages,
         };
-        let Some(decided) = workflow::decide(&self.script, &task, &mut fresh) else { return };
-        let sticky = |queue| StickyExecutionAttributes {
-            worker_task_queue: Some(queue),
-            schedule_to_start_timeout: Some(proto(STICKY_TIMEOUT)),
+        let decided = workflow::decide(&self.script, &task, &mut fresh)?;
+        let result = WorkflowQueryResult {
+            result_type: QueryResultType::Answered.into(),
+            answer: Some(workflow::query(&events)),
+            ..Default::default()
         };
         let answer = wf::RespondWorkflowTaskCompletedRequest {
-            namespace: NAMESPACE.to_owned(),
-            task_token: token,
-            commands: decided.commands,
-            messages: decided.messages,
-            identity: "sim-worker".to_owned(),
-            sticky_attributes: self.wished_queue.clone().map(sticky),
-            ..Default::default()
+            task_token,
+            query_results: queries.into_iter().map(|id| (id, result.clone())).collect(),
+            ..self.completion(decided, turn)
         };
         let answered: Result<wf::RespondWorkflowTaskCompletedResponse, _> =
             client.call("RespondWorkflowTaskCompleted", answer, CALL_TIMEOUT).await;
         // A task whose completion is lost may be given out again by another leader, with
         // another start: what is known of it holds only once it is answered.
-        let Ok(answered) = answered else { return };
+        let answered = answered.ok()?;
         match answered.reset_history_event_id {
             0 => self.record.push(Event::TaskAcknowledged { workflow_id, run_id: run_id.clone(), started_event_id }),
             // Nothing was written of a task that only refused updates.
             last => events.retain(|event| event.event_id <= last),
         }
         self.histories.borrow_mut().insert(run_id, events);
+        for activity in answered.activity_tasks {
+            Reached::EagerActivity.note();
+            let (script, record) = (Rc::clone(&self.script), self.record.clone());
+            let mut client = Client::worker(self.next_number());
+            tokio::task::spawn_local(async move { work(&mut client, &script, activity, &record).await });
+        }
+        answered.workflow_task.filter(|next| !next.task_token.is_empty())
+    }
+
+    fn completion(&self, decided: workflow::Answer, turn: u64) -> wf::RespondWorkflowTaskCompletedRequest {
+        let workflow::Answer { mut commands, messages } = decided;
+        for command in &mut commands {
+            if let Some(Attributes::ScheduleActivityTaskCommandAttributes(activity)) = &mut command.attributes {
+                activity.request_eager_execution = self.is_like_an_sdk;
+            }
+        }
+        let sticky = |queue| StickyExecutionAttributes {
+            worker_task_queue: Some(queue),
+            schedule_to_start_timeout: Some(proto(STICKY_TIMEOUT)),
+        };
+        wf::RespondWorkflowTaskCompletedRequest {
+            namespace: NAMESPACE.to_owned(),
+            commands,
+            messages,
+            identity: "sim-worker".to_owned(),
+            sticky_attributes: self.wished_queue.clone().map(sticky),
+            return_new_workflow_task: self.is_like_an_sdk,
+            force_create_new_workflow_task: self.is_like_an_sdk && turn.is_multiple_of(GOES_ON_EVERY),
+            ..Default::default()
+        }
+    }
+
+    /// A query that is a task of its own. It comes without events if the worker should have them.
+    async fn query_task(
+        &self,
+        client: &mut Client,
+        task: Task,
+    ) -> Result<wf::RespondQueryTaskCompletedResponse, Status> {
+        let execution = task.workflow_execution.unwrap_or_default();
+        let mut events = task.history.unwrap_or_default().events;
+        let is_current = |known: &Vec<HistoryEvent>| {
+            known.last().is_some_and(|last| last.event_id == task.previous_started_event_id)
+        };
+        if events.is_empty() {
+            events = self.histories.borrow().get(&execution.run_id).cloned().filter(is_current).unwrap_or_default();
+        }
+        if events.is_empty() || !task.next_page_token.is_empty() {
+            events.extend(pages(client, NAMESPACE, execution, task.next_page_token).await?);
+        }
+        let answer = wf::RespondQueryTaskCompletedRequest {
+            namespace: NAMESPACE.to_owned(),
+            task_token: task.task_token,
+            completed_type: QueryResultType::Answered.into(),
+            query_result: Some(workflow::query(&events)),
+            ..Default::default()
+        };
+        client.call("RespondQueryTaskCompleted", answer, CALL_TIMEOUT).await
+    }
+
+    fn next_number(&self) -> u64 {
+        self.numbers.set(self.numbers.get() + 1);
+        self.numbers.get()
     }
 
     /// The whole history up to the start of the task: what came with it, behind what is
@@ -146,7 +225,7 @@ impl Worker {
         &self,
         client: &mut Client,
         execution: WorkflowExecution,
-        task: wf::PollWorkflowTaskQueueResponse,
+        task: Task,
     ) -> Option<Vec<HistoryEvent>> {
         let mut known = self.histories.borrow_mut().remove(&execution.run_id).unwrap_or_default();
         let mut events = task.history.unwrap_or_default().events;
@@ -174,6 +253,17 @@ impl Worker {
         let WorkflowExecution { workflow_id, run_id } = execution.clone();
         self.record.push(Event::Observed { workflow_id, run_id, events: certain(events).to_vec() });
     }
+}
+
+async fn fail(client: &mut Client, task_token: Vec<u8>) {
+    let answer = wf::RespondWorkflowTaskFailedRequest {
+        namespace: NAMESPACE.to_owned(),
+        task_token,
+        cause: WorkflowTaskFailedCause::WorkflowWorkerUnhandledFailure.into(),
+        ..Default::default()
+    };
+    let _: Result<wf::RespondWorkflowTaskFailedResponse, _> =
+        client.call("RespondWorkflowTaskFailed", answer, CALL_TIMEOUT).await;
 }
 
 /// All but the start of a task at the end, and its scheduling, which may not be written either.
@@ -208,16 +298,14 @@ pub(crate) async fn activity_tasks(mut client: Client, script: Rc<Script>, recor
             tokio::time::sleep(PAUSE).await;
             continue;
         };
-        if task.task_token.is_empty() {
-            continue;
+        if !task.task_token.is_empty() {
+            work(&mut client, &script, task, &record).await;
         }
-        let workflow_id = task.workflow_execution.clone().unwrap_or_default().workflow_id;
-        let Some(program) = script.program(&workflow_id) else { continue };
-        work(&mut client, program, task, &record).await;
     }
 }
 
-async fn work(client: &mut Client, program: &Program, task: wf::PollActivityTaskQueueResponse, record: &Record) {
+async fn work(client: &mut Client, script: &Script, task: wf::PollActivityTaskQueueResponse, record: &Record) {
+    let Some(program) = script.program(&task.workflow_execution.unwrap_or_default().workflow_id) else { return };
     let (workflow_id, activity_id, attempt) = (program.workflow_id.clone(), task.activity_id, task.attempt);
     if task.workflow_namespace != NAMESPACE {
         let answer = format!("an activity of namespace {:?}", task.workflow_namespace);

@@ -68,6 +68,11 @@ pub(crate) fn decide(script: &Script, task: &Task<'_>, fresh: &mut dyn FnMut() -
     Some(Answer { commands, messages: Vec::new() })
 }
 
+/// The answer to every query.
+pub(crate) fn query(events: &[HistoryEvent]) -> Payloads {
+    payloads(count(events, EventType::WorkflowExecutionSignaled).to_string())
+}
+
 fn count(events: &[HistoryEvent], kind: EventType) -> usize {
     events.iter().filter(|event| event.event_type() == kind).count()
 }

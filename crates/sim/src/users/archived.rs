@@ -13,7 +13,6 @@ use super::{OBSERVE_PAUSE, User};
 use crate::client::{RETRY_PAUSE, is_close, is_unknown_namespace};
 use crate::clock::elapsed;
 use crate::program::ARCHIVED;
-use crate::record::Event;
 
 impl User {
     pub(super) async fn archives(mut self) {
@@ -31,10 +30,7 @@ impl User {
             match self.is_archived(&oldest).await {
                 Ok(true) => {}
                 Ok(false) => runs.push_front(oldest),
-                Err(wrong) => {
-                    let answer = format!("run {oldest} {wrong}");
-                    return self.record.push(Event::Denied { workflow_id: ARCHIVED.to_owned(), answer });
-                }
+                Err(wrong) => return self.wrong(ARCHIVED, format!("run {oldest} {wrong}")),
             }
         }
     }

@@ -36,8 +36,7 @@ impl User {
             }
             let Some(newest) = runs.last() else { return };
             if self.look("").await == Some(Sight::Gone) && self.look(newest).await.is_some_and(Sight::is_there) {
-                let answer = format!("has no current run, though {newest} is there");
-                self.record.push(Event::Denied { workflow_id: BRIEF.to_owned(), answer });
+                self.wrong(BRIEF, format!("has no current run, though {newest} is there"));
             }
             // Only the oldest can be next. It is looked at once more when it is gone.
             let oldest = runs[0].clone();

@@ -105,9 +105,8 @@ impl User {
         }
     }
 
-    /// Waits until the update is completed or refused.
-    pub(super) async fn update(&mut self, workflow_id: &str, update_id: &str, rival: usize) {
-        let request = wf::UpdateWorkflowExecutionRequest {
+    pub(super) fn update_of(workflow_id: &str, update_id: &str, rival: usize) -> wf::UpdateWorkflowExecutionRequest {
+        wf::UpdateWorkflowExecutionRequest {
             namespace: NAMESPACE.to_owned(),
             workflow_execution: Some(current(workflow_id)),
             wait_policy: Some(update::WaitPolicy { lifecycle_stage: Stage::Completed.into() }),
@@ -118,7 +117,12 @@ impl User {
                 ..Default::default()
             }),
             ..Default::default()
-        };
+        }
+    }
+
+    /// Waits until the update is completed or refused.
+    pub(super) async fn update(&mut self, workflow_id: &str, update_id: &str, rival: usize) {
+        let request = Self::update_of(workflow_id, update_id, rival);
         loop {
             let answer: Result<wf::UpdateWorkflowExecutionResponse, _> =
                 self.client.insist("UpdateWorkflowExecution", request.clone()).await;

@@ -37,7 +37,7 @@ impl User {
         let request = wf::CreateScheduleRequest {
             namespace: NAMESPACE.to_owned(),
             schedule_id: SCHEDULED.to_owned(),
-            schedule: Some(every_two_seconds(until)),
+            schedule: Some(every_two_seconds(SCHEDULED, until)),
             request_id: "create-schedule".to_owned(),
             ..Default::default()
         };
@@ -101,10 +101,7 @@ impl User {
             match described {
                 Ok(job) if job.state() == BatchOperationState::Running => {}
                 Ok(job) if job.state() == BatchOperationState::Completed && job.failure_operation_count == 0 => break,
-                other => {
-                    let answer = format!("batch job: {other:?}");
-                    return self.record.push(Event::Denied { workflow_id: BATCHED.to_owned(), answer });
-                }
+                other => return self.wrong(BATCHED, format!("batch job: {other:?}")),
             }
         }
         for id in &ids {
@@ -138,8 +135,7 @@ impl User {
         while elapsed() < crate::nemesis::CHAOS {
             tokio::time::sleep(OBSERVE_PAUSE).await;
             if self.read(DELETED).await.is_ok() {
-                let answer = "was deleted, and is there again".to_owned();
-                return self.record.push(Event::Denied { workflow_id: DELETED.to_owned(), answer });
+                return self.wrong(DELETED, "was deleted, and is there again".to_owned());
             }
         }
     }
@@ -185,11 +181,11 @@ impl User {
     }
 }
 
-fn every_two_seconds(until: Duration) -> schedule::Schedule {
+pub(super) fn every_two_seconds(workflow_id: &str, until: Duration) -> schedule::Schedule {
     let seconds = i64::try_from(until.as_secs()).unwrap_or(i64::MAX);
     let interval = proto(Duration::from_secs(EVERY.unsigned_abs()));
     let start = NewWorkflowExecutionInfo {
-        workflow_id: SCHEDULED.to_owned(),
+        workflow_id: workflow_id.to_owned(),
         workflow_type: Some(WorkflowType { name: QUICK.to_owned() }),
         task_queue: Some(TaskQueue { name: TASK_QUEUE.to_owned(), ..Default::default() }),
         ..Default::default()
