@@ -84,6 +84,10 @@ defects! {
     ListUnproved,
     /// A run goes though the archive has failed to take it.
     RemoveUnarchived,
+    /// A query does not wait for the workflow task that is to come.
+    QueryAhead,
+    /// A schedule takes a patch that is sent again for a new one.
+    PatchTwice,
 }
 
 impl Planted {

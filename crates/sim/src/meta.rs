@@ -41,9 +41,12 @@ const QUICK: &[Planted] = &[
     Planted::TrustOldWishes,
     Planted::ListUnproved,
     Planted::RemoveUnarchived,
+    Planted::QueryAhead,
+    Planted::PatchTwice,
 ];
 /// Seeds that have found what the first ones do not: they are tried before the others.
-const HINTS: &[(Planted, u64)] = &[(Planted::OneZone, 44), (Planted::VoteTooSoon, 36), (Planted::ListUnproved, 65)];
+const HINTS: &[(Planted, u64)] =
+    &[(Planted::OneZone, 44), (Planted::VoteTooSoon, 36), (Planted::ListUnproved, 65), (Planted::PatchTwice, 70)];
 /// Seeds whose trace is compared with itself.
 const REPEATED_SEEDS: [u64; 3] = [1, 2, 3];
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use base::Timestamp;
+use base::{Planted, Timestamp};
 use prost::Message;
 use temporalio_protos::temporal::api::common::v1::SearchAttributes;
 use temporalio_protos::temporal::api::enums::v1::ScheduleOverlapPolicy;
@@ -109,7 +109,7 @@ pub(crate) fn update(step: &mut Step<'_>, request: wf::UpdateScheduleRequest) ->
 
 /// `PatchSchedule`.
 pub(crate) fn patch(step: &mut Step<'_>, request: wf::PatchScheduleRequest) -> Reply {
-    if !is_known(step, &request.request_id) {
+    if !is_known(step, &request.request_id) || Planted::PatchTwice.is_on() {
         apply_patch(step, request.patch.unwrap_or_default());
         remember(step, request.request_id);
     }

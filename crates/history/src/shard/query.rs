@@ -9,6 +9,7 @@
 use std::collections::HashMap;
 
 use api::internal::{HistoryPageToken, PartitionKey, TaskKind};
+use base::Planted;
 use cluster::Feature;
 use execution::workflow::Command;
 use prost::Message;
@@ -77,7 +78,7 @@ impl Leader {
         if has_task && caller.can_bind && execution.run_id.is_empty() {
             return Ok(Answer::bound_to(&run));
         }
-        if has_task {
+        if has_task && !Planted::QueryAhead.is_on() {
             return self.buffer_query(&run, query);
         }
         if attempt == Attempt::WithoutSticky && is_open && state.query_queues().0.is_some() {
