@@ -453,9 +453,14 @@ impl Version {
         };
         self.prefetch(prefix.as_slice());
         let tables = newest.into_iter().chain(self.sealed.iter().map(|table| &**table)).map(Layer::Memory);
+        let files = self.files_within(scan.depth).filter(|file| file.may_matter_to(prefix)).map(Layer::File);
+        let mut layers = tables.chain(files).peekable();
         let mut merge = Merge::empty(if scan.reverse { Way::Descending } else { Way::Ascending }, prefix);
-        for layer in tables.chain(self.files_within(scan.depth).map(Layer::File)) {
+        // Who names a prefix with a date has seen it, and it is seldom gone. To read the filter of the only file that is left for it spares nothing.
+        let is_expected = prefix.is_some_and(|prefix| prefix.date.is_some());
+        while let Some(layer) = layers.next() {
             if let Layer::File(file) = layer
+                && !(is_expected && merge.first().is_none() && layers.peek().is_none())
                 && !matters(file)?
             {
                 continue;

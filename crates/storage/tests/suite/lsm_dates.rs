@@ -77,11 +77,31 @@ fn only_who_asks_for_something_old_reads_a_filter_and_only_that_of_its_time() {
     let (disk, stores) = filled();
     for kv in &stores {
         let looks = |kind| [99, 100, 141, 198, 199].map(|date| look(&disk, kv, [kind, date]));
-        let (nothing, filter, block, both) = ((false, 0, 0), (false, 1, 1), (true, 1, 1), (true, 2, 2));
-        assert_eq!(looks(DATED), [nothing, both, filter, both, nothing]);
+        let (nothing, filter, block) = ((false, 0, 0), (false, 1, 1), (true, 1, 1));
+        // For the prefix only its block is read.
+        assert_eq!(looks(DATED), [nothing, (true, 2, 1), filter, (true, 2, 1), nothing]);
         assert_eq!(looks(UNDATED), [nothing, block, nothing, block, nothing]);
         // No file has any of these, which their prefix tells.
         assert_eq!(looks(CHORE), [nothing; 5]);
+    }
+}
+
+#[test]
+fn the_filter_of_the_last_file_is_not_read_for_a_prefix_that_no_other_has() {
+    let disk = MemoryDisk::new();
+    let kv = open(&disk, PREFIXES);
+    // Both reach over the same dates: the older has the even ones, the newer the odd ones.
+    [100..200, 101..200].into_iter().for_each(|dates| fill(&kv, dates));
+    for depth in [Depth::All, Depth::OfStart] {
+        let reads = |date: u8| {
+            let (scan, before) = (Scan::range(vec![DATED, date, 0], vec![DATED, date + 1], 9), disk.reads());
+            assert_eq!(kv.scan(&scan.to_depth(depth)).unwrap().len(), 1);
+            disk.reads() - before
+        };
+        assert_eq!(reads(150), 2, "the filter of the newer, and a block of the older");
+        assert_eq!(reads(199), 1, "a block of the newer");
+        let older = u64::from(matches!(depth, Depth::All));
+        assert_eq!(reads(151), 2 + older, "the filter and a block of the newer; who wants all asks the older, too");
     }
 }
 
@@ -165,6 +185,8 @@ fn a_filter_that_decays_while_its_file_is_open_is_not_believed() {
     let name = &files(&disk)[0];
     // It ends before the footer.
     disk.corrupt(name, bytes_of(&disk, name).len() as u64 - 33, 1).unwrap();
+    // With a row in memory a scan has to know whether the file has more.
+    write(&kv, |batch| batch.put(vec![DATED, 100, 1], "value"));
     for error in [kv.get(&[DATED, 100, 0]).unwrap_err(), kv.scan(&Scan::prefix(vec![DATED, 100], 1)).unwrap_err()] {
         assert!(matches!(error, KvError::Damaged(_)) && error.to_string().contains("its filter at"), "{error}");
     }
