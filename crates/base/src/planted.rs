@@ -88,6 +88,16 @@ defects! {
     QueryAhead,
     /// A schedule takes a patch that is sent again for a new one.
     PatchTwice,
+    /// A schedule takes an update of what it was before another one.
+    IgnoreConflictToken,
+    /// A schedule does not know that a workflow of its own is running.
+    OverlapActions,
+    /// A run cannot tell that a batch job has signalled it before.
+    JobSignalsTwice,
+    /// A page of a list begins with the execution with which the one before has ended.
+    ListEdgeTwice,
+    /// Who waits for events is not shown all that have come between two of its requests.
+    SkipEventsMeanwhile,
 }
 
 impl Planted {

@@ -43,10 +43,14 @@ const QUICK: &[Planted] = &[
     Planted::RemoveUnarchived,
     Planted::QueryAhead,
     Planted::PatchTwice,
+    Planted::IgnoreConflictToken,
+    Planted::OverlapActions,
+    Planted::JobSignalsTwice,
+    Planted::ListEdgeTwice,
+    Planted::SkipEventsMeanwhile,
 ];
 /// Seeds that have found what the first ones do not: they are tried before the others.
-const HINTS: &[(Planted, u64)] =
-    &[(Planted::OneZone, 44), (Planted::VoteTooSoon, 36), (Planted::ListUnproved, 65), (Planted::PatchTwice, 70)];
+const HINTS: &[(Planted, u64)] = &[(Planted::OneZone, 44), (Planted::VoteTooSoon, 36), (Planted::ListUnproved, 65)];
 /// Seeds whose trace is compared with itself.
 const REPEATED_SEEDS: [u64; 3] = [1, 2, 3];
 

@@ -50,14 +50,17 @@ pub(crate) const DELETED: &str = "deleted";
 pub(crate) const REUSED: &str = "reused";
 /// A schedule, and what the ids of its workflows begin with.
 pub(crate) const SCHEDULED: &str = "scheduled";
-/// The same of a schedule that only acts when it is told to.
+/// The same of two schedules that only act when they are told to.
 pub(crate) const TRIGGERED: &str = "triggered";
+pub(crate) const BACKFILLED: &str = "backfilled";
+/// A schedule that never acts.
+pub(crate) const EDITED: &str = "edited";
 /// Says how many signals it has.
 pub(crate) const QUERIED: &str = "queried";
 pub(crate) const UPDATED_WITH_START: &str = "updated-with-start";
 /// The value of a search attribute, and what the ids of those begin with that have it.
 pub(crate) const TAGGED: &str = "tagged";
-/// A batch job, and what the ids of its workflows begin with.
+/// What the ids of the workflows of batch jobs begin with.
 pub(crate) const BATCHED: &str = "batched";
 /// A namespace whose retention is over within a run, and its one workflow.
 pub(crate) const BRIEF: &str = "brief";

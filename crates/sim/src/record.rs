@@ -115,10 +115,10 @@ pub(crate) enum Event {
     Listed {
         executions: BTreeMap<(String, String), WorkflowExecutionStatus>,
     },
-    /// The same on one page, while things break; so many events were recorded when it was asked for.
+    /// The same while things break; so many events were recorded when the first page was asked for.
     #[serde(skip)]
     Glimpsed {
-        executions: Vec<(String, WorkflowExecutionStatus)>,
+        pages: Vec<Vec<(String, WorkflowExecutionStatus)>>,
         since: usize,
     },
     /// Of an update that is completed or refused.
@@ -318,7 +318,7 @@ impl fmt::Display for Short<'_> {
                 }
                 Ok(())
             }
-            Event::Glimpsed { executions, .. } => write!(f, "Glimpsed {} runs", executions.len()),
+            Event::Glimpsed { pages, .. } => write!(f, "Glimpsed {} runs", pages.concat().len()),
             other => write!(f, "{other:?}"),
         }
     }

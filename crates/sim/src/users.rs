@@ -6,8 +6,10 @@ mod asking;
 pub(crate) mod chains;
 mod leftovers;
 mod operators;
+mod readers;
 mod requests;
 mod reuse;
+mod schedules;
 mod services;
 mod stories;
 
@@ -19,7 +21,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use temporalio_protos::temporal::api::common::v1::WorkflowExecution;
-use temporalio_protos::temporal::api::enums::v1::ArchivalState;
+use temporalio_protos::temporal::api::enums::v1::{ArchivalState, HistoryEventFilterType};
 use temporalio_protos::temporal::api::history::v1::HistoryEvent;
 use temporalio_protos::temporal::api::namespace::v1::NamespaceConfig;
 use temporalio_protos::temporal::api::workflowservice::v1 as wf;
@@ -84,7 +86,7 @@ fn stories(script: &Rc<Script>, mut user: impl FnMut() -> User) -> Vec<(String, 
     add("expires", Box::pin(user().expires()));
     add("namespaces", Box::pin(user().deletes_namespace(Rc::clone(script))));
     add("namespaces", Box::pin(user().fills_namespace()));
-    add("glimpses", Box::pin(user().glimpses()));
+    add("glimpses", Box::pin(user().glimpses(false)));
     add("archives", Box::pin(user().archives()));
     add("queries", Box::pin(user().queries()));
     for rival in 0..RIVALS {
@@ -93,6 +95,15 @@ fn stories(script: &Rc<Script>, mut user: impl FnMut() -> User) -> Vec<(String, 
     add("pauses-activities", Box::pin(user().pauses_activities(Rc::clone(script))));
     add("triggers", Box::pin(user().triggers()));
     add("searches", Box::pin(user().searches(Rc::clone(script))));
+    add("pages", Box::pin(user().glimpses(true)));
+    add("backfills", Box::pin(user().backfills(Rc::clone(script))));
+    for rival in 0..RIVALS {
+        add("edits", Box::pin(user().edits(rival)));
+    }
+    add("looks-back", Box::pin(user().looks_back(Rc::clone(script))));
+    for filter in [HistoryEventFilterType::AllEvent, HistoryEventFilterType::CloseEvent] {
+        add("tails", Box::pin(user().tails(Rc::clone(script), filter)));
+    }
     stories
 }
 

@@ -7,6 +7,7 @@
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
+use base::Planted;
 use serde_json::{Value as Json, json};
 
 use crate::document::{Document, status_name};
@@ -74,7 +75,8 @@ impl<'a, T> Ranking<'a, T> {
 
     /// Shows it what matches.
     pub(crate) fn put(&mut self, place: Place, item: impl FnOnce() -> T) {
-        if self.after.as_ref().is_some_and(|after| self.order(&place, after).is_le())
+        let was_shown = |order: Ordering| order.is_lt() || order.is_eq() && !Planted::ListEdgeTwice.is_on();
+        if self.after.as_ref().is_some_and(|after| was_shown(self.order(&place, after)))
             || self.last.as_ref().is_some_and(|last| self.order(&place, last).is_gt())
         {
             return;

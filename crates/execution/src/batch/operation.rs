@@ -3,6 +3,7 @@
 //! The id of the job is the request id of all of it. So a run is signalled once, however often it is asked; and a
 //! workflow is reset once, though the run that was reset, or the new one, may turn up on a later page.
 
+use base::Planted;
 use temporalio_protos::temporal::api::batch::v1::{
     BatchOperationReset, BatchOperationResetActivities, BatchOperationUnpauseActivities,
     BatchOperationUpdateActivityOptions, batch_operation_reset_activities, batch_operation_unpause_activities,
@@ -64,7 +65,7 @@ impl Operation {
                 signal_name: wanted.signal,
                 input: wanted.input,
                 identity: wanted.identity,
-                request_id,
+                request_id: if Planted::JobSignalsTwice.is_on() { String::new() } else { request_id },
                 header: wanted.header,
                 ..wf::SignalWorkflowExecutionRequest::default()
             }),

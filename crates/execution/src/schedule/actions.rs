@@ -1,5 +1,6 @@
 //! From a time that has come to a workflow that has ended.
 
+use base::Planted;
 use temporalio_protos::temporal::api::common::v1::{Payloads, WorkflowExecution};
 use temporalio_protos::temporal::api::enums::v1::WorkflowExecutionStatus as Status;
 use temporalio_protos::temporal::api::failure::v1::Failure;
@@ -27,7 +28,7 @@ pub(crate) fn begin(step: &mut Step<'_>) {
         step.progress().buffered.clear();
     }
     while step.state.progress.starting.is_empty() && !step.state.progress.buffered.is_empty() {
-        let is_running = !step.state.progress.running.is_empty();
+        let is_running = !step.state.progress.running.is_empty() && !Planted::OverlapActions.is_on();
         let policy = step.state.overlap_policy();
         let buffered = std::mem::take(&mut step.progress().buffered);
         let Plan { beside, next, waiting, stop, skipped } = overlap::plan(buffered, is_running, policy);

@@ -80,7 +80,8 @@ pub(crate) fn update(step: &mut Step<'_>, request: wf::UpdateScheduleRequest) ->
     }
     let token = request.conflict_token.get(..8).map(|bytes| i64::from_be_bytes(bytes.try_into().expect("eight bytes")));
     // 0 is no token.
-    if token.is_some_and(|token| token != 0 && token != step.state.progress.conflict_token) {
+    let is_stale = token.is_some_and(|token| token != 0 && token != step.state.progress.conflict_token);
+    if is_stale && !Planted::IgnoreConflictToken.is_on() {
         return Err(Rejection::FailedPrecondition("mismatched conflict token".into()));
     }
     let mut attributes = request.search_attributes;

@@ -10,6 +10,7 @@
 //! A plain read may write: a start that it shows is kept first. Not everybody is shown all of those events, see [`base::Sight`].
 
 use api::internal::HistoryPageToken;
+use base::Planted;
 use bytes::Bytes;
 use execution::workflow::Command;
 use prost::Message;
@@ -63,6 +64,9 @@ impl Leader {
         }
         if request.wait_new_event && view.first_event_id == view.next_event_id {
             view.next_event_id = next;
+            if Planted::SkipEventsMeanwhile.is_on() {
+                view.first_event_id = view.first_event_id.max(next - 1);
+            }
             if view.first_event_id == next && is_running {
                 return self.wait_for(Awaited::AnyEvent, &run, next);
             }

@@ -1,23 +1,20 @@
-//! What operators do beside the workflows: they hold up activities, trigger a schedule, and search by an attribute that is new.
+//! What operators do beside the workflows: they hold up activities, and search by an attribute that is new.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
 use temporalio_protos::temporal::api::common::v1::{Payload, SearchAttributes};
-use temporalio_protos::temporal::api::enums::v1::{IndexedValueType, ScheduleOverlapPolicy};
+use temporalio_protos::temporal::api::enums::v1::IndexedValueType;
 use temporalio_protos::temporal::api::operatorservice::v1 as operator;
-use temporalio_protos::temporal::api::schedule::v1 as schedule;
 use temporalio_protos::temporal::api::workflowservice::v1 as wf;
-use tonic::Code;
 
 use super::requests::current;
-use super::services::every_two_seconds;
 use super::{OBSERVE_PAUSE, User};
 use crate::client::{CALL_TIMEOUT, RETRY_PAUSE};
-use crate::clock::{EPOCH, ERROR_MAX, elapsed};
+use crate::clock::elapsed;
 use crate::nemesis::CHAOS;
-use crate::program::{NAMESPACE, QUICK, Script, TAGGED, TRIGGERED};
+use crate::program::{NAMESPACE, QUICK, Script, TAGGED};
 
 /// A request that was held up on its way has arrived by then, or never will.
 const ALL_HAVE_ARRIVED: Duration = CHAOS.saturating_add(CALL_TIMEOUT);
@@ -48,70 +45,6 @@ impl User {
         }
         tokio::time::sleep(ALL_HAVE_ARRIVED.saturating_sub(elapsed())).await;
         let _: Result<wf::UnpauseActivityResponse, _> = self.client.insist("UnpauseActivity", unpause).await;
-    }
-
-    /// A trigger starts one workflow, however often it is sent. Then the schedule is deleted.
-    pub(super) async fn triggers(mut self) {
-        let (namespace, schedule_id) = (NAMESPACE.to_owned(), TRIGGERED.to_owned());
-        let create = wf::CreateScheduleRequest {
-            namespace: namespace.clone(),
-            schedule_id: schedule_id.clone(),
-            // It has ended, and so does nothing by itself.
-            schedule: Some(every_two_seconds(TRIGGERED, EPOCH - 2 * ERROR_MAX)),
-            request_id: "create".to_owned(),
-            ..Default::default()
-        };
-        if let Err(status) = self.client.insist::<_, wf::CreateScheduleResponse>("CreateSchedule", create).await {
-            return self.denied(TRIGGERED, "create schedule", &status);
-        }
-        let mut triggers = 0;
-        while elapsed() < CHAOS {
-            triggers += 1;
-            if let Err(wrong) = self.trigger(triggers).await {
-                return self.wrong(TRIGGERED, wrong);
-            }
-            // The id of a workflow has the second of its trigger, by any leader's clock.
-            tokio::time::sleep(2 * ERROR_MAX + Duration::from_secs(1)).await;
-        }
-        let actions = self.schedule_info().await.map(|info| info.recent_actions).unwrap_or_default();
-        for started in actions.into_iter().filter_map(|action| action.start_workflow_result) {
-            self.follow(&started.workflow_id).await;
-        }
-        let delete = wf::DeleteScheduleRequest { namespace, schedule_id, ..Default::default() };
-        // An unacknowledged attempt may have deleted it.
-        let _: Result<wf::DeleteScheduleResponse, _> = self.client.insist("DeleteSchedule", delete).await;
-        match self.schedule_info().await {
-            Err(status) if status.code() == Code::NotFound => {}
-            other => self.wrong(TRIGGERED, format!("was deleted, and has {other:?}")),
-        }
-    }
-
-    async fn trigger(&mut self, number: i64) -> Result<(), String> {
-        let overlap_policy = ScheduleOverlapPolicy::AllowAll.into();
-        let trigger_immediately = Some(schedule::TriggerImmediatelyRequest { overlap_policy, ..Default::default() });
-        let request = wf::PatchScheduleRequest {
-            namespace: NAMESPACE.to_owned(),
-            schedule_id: TRIGGERED.to_owned(),
-            patch: Some(schedule::SchedulePatch { trigger_immediately, ..Default::default() }),
-            request_id: format!("trigger-{number}"),
-            ..Default::default()
-        };
-        let _: wf::PatchScheduleResponse =
-            self.client.insist("PatchSchedule", request).await.map_err(|status| status.to_string())?;
-        loop {
-            match self.schedule_info().await.map(|info| info.action_count) {
-                Ok(actions) if actions == number => return Ok(()),
-                Ok(actions) if actions == number - 1 => tokio::time::sleep(OBSERVE_PAUSE).await,
-                other => return Err(format!("was triggered {number} times, and has {other:?}")),
-            }
-        }
-    }
-
-    async fn schedule_info(&mut self) -> Result<schedule::ScheduleInfo, tonic::Status> {
-        let request =
-            wf::DescribeScheduleRequest { namespace: NAMESPACE.to_owned(), schedule_id: TRIGGERED.to_owned() };
-        let described: wf::DescribeScheduleResponse = self.client.insist("DescribeSchedule", request).await?;
-        Ok(described.info.unwrap_or_default())
     }
 
     /// A node that has not heard of the attribute may refuse it. Who answers finds all that were acknowledged.
