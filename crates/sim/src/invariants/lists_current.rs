@@ -1,7 +1,8 @@
-//! A list that is answered at all has each run once whose start was acknowledged before, and none as running that a reader
-//! has seen closed. Only one that closes between two pages may be on both. Source: rfd/0011.
+//! A list that is answered at all has each run whose start was acknowledged before, and none as running that a reader or a list
+//! has seen closed. Only one that closes meanwhile may be on two pages; the first may have it closed already, in the place of an open one.
+//! Source: rfd/0011.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use temporalio_protos::temporal::api::enums::v1::WorkflowExecutionStatus as Status;
 
@@ -14,29 +15,45 @@ pub(super) fn check(events: &[Event], _: &Finals<'_>) -> Vec<String> {
     let mut violations = Vec::new();
     for event in events {
         let Event::Glimpsed { pages, since } = event else { continue };
-        let mut listed = BTreeMap::new();
+        let mut violate = |what: String| violations.push(format!("{what}, after {since} events"));
+        let (closed, mut listed) = (seen_closed(&events[..*since]), BTreeMap::new());
         for (number, page) in pages.iter().enumerate() {
             for (run_id, status) in page {
-                let (first_page, first_status) = listed.insert(run_id, (number, *status)).unzip();
-                let has_closed = first_page < Some(number) && first_status.is_some_and(is_open) && !is_open(*status);
-                if first_page.is_some() && !has_closed {
-                    violations.push(format!("{run_id} is listed twice, after {since} events"));
+                let (was_closed, earlier) = (closed.contains(run_id), listed.insert(run_id, number));
+                if was_closed && is_open(*status) {
+                    violate(format!("{run_id} is listed as running"));
+                }
+                if earlier.is_some_and(|earlier| earlier == number || was_closed || is_open(*status)) {
+                    violate(format!("{run_id} is listed twice"));
                 }
             }
         }
-        let is_shown_open = |run_id: &str| pages.iter().flatten().any(|(id, status)| id == run_id && is_open(*status));
-        violations.extend(events[..*since].iter().find_map(|before| match before {
-            Event::StartAcknowledged { workflow_id, run_id, .. } if workflow_id != DELETED => {
-                (!listed.contains_key(run_id)).then(|| format!("{workflow_id} is not listed, after {since} events"))
+        for before in &events[..*since] {
+            if let Event::StartAcknowledged { workflow_id, run_id, .. } = before
+                && workflow_id != DELETED
+                && !listed.contains_key(run_id)
+            {
+                violate(format!("{workflow_id} is not listed"));
             }
-            Event::Final { workflow_id, run_id, events } | Event::Observed { workflow_id, run_id, events } => {
-                let is_behind = events.last().is_some_and(is_close) && is_shown_open(run_id);
-                is_behind.then(|| format!("{workflow_id} is listed as running, after {since} events"))
-            }
-            _ => None,
-        }));
+        }
     }
     violations
+}
+
+fn seen_closed(events: &[Event]) -> BTreeSet<&String> {
+    let mut closed = BTreeSet::new();
+    for event in events {
+        match event {
+            Event::Final { run_id, events, .. } | Event::Observed { run_id, events, .. } => {
+                closed.extend(events.last().is_some_and(is_close).then_some(run_id));
+            }
+            Event::Glimpsed { pages, .. } => {
+                closed.extend(pages.iter().flatten().filter(|(_, status)| !is_open(*status)).map(|(run_id, _)| run_id));
+            }
+            _ => {}
+        }
+    }
+    closed
 }
 
 fn is_open(status: Status) -> bool {
@@ -64,8 +81,15 @@ mod tests {
         let (open, closed): (&[_], &[_]) = (&[Status::Running], &[Status::Failed]);
         assert_eq!([count(0, &[]), count(1, &[open]), count(1, &[open, closed]), count(2, &[closed])], [0; 4]);
         assert_eq!(count(1, &[]), 1, "missing");
-        assert_eq!([count(2, &[open]), count(2, &[open, closed])], [1; 2], "an old state");
+        assert_eq!(count(1, &[closed; 2]), 0, "it has closed while the first page was put together");
+        assert_eq!(count(2, &[open]), 1, "an old state");
         assert_eq!(count(0, &[&[Status::Running, Status::Failed]]), 1, "twice on a page");
-        assert_eq!([[open; 2], [closed; 2], [closed, open]].map(|pages| count(0, &pages)), [1; 3], "twice");
+        assert_eq!([count(0, &[open; 2]), count(0, &[closed, open]), count(2, &[closed; 2])], [1; 3], "twice");
+        let glimpse = |since, status| Event::Glimpsed { pages: vec![vec![("run".to_owned(), status)]], since };
+        assert_eq!(
+            violations_of(check, &[glimpse(0, Status::Failed), glimpse(1, Status::Running)]),
+            1,
+            "behind a list"
+        );
     }
 }
