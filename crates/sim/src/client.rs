@@ -20,7 +20,6 @@ use tonic_prost::ProstCodec;
 use crate::run::{FOUNDERS, GRPC_PORT, node_name};
 
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(3);
-const GLANCE_TIMEOUT: Duration = Duration::from_millis(150);
 pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(150);
 
 /// Calls a node drawn at random, over a fresh connection after each failure: a TCP
@@ -47,9 +46,8 @@ impl Client {
     }
 
     /// Rather asks again than waits.
-    pub(crate) fn hasty(mut self) -> Self {
-        self.timeout_max = GLANCE_TIMEOUT;
-        self
+    pub(crate) fn hasty(self, timeout_max: Duration) -> Self {
+        Self { timeout_max, ..self }
     }
 
     pub(crate) async fn call<Req, Res>(&mut self, method: &str, request: Req, timeout: Duration) -> Result<Res, Status>

@@ -151,7 +151,9 @@ pub(crate) async fn enable_archival(seed: u64, namespace_id: Rc<Cell<Option<Stri
     let config = NamespaceConfig { history_archival_state: ArchivalState::Enabled.into(), ..Default::default() };
     let request =
         wf::UpdateNamespaceRequest { namespace: NAMESPACE.to_owned(), config: Some(config), ..Default::default() };
-    let updated: wf::UpdateNamespaceResponse = Client::user(seed).insist("UpdateNamespace", request).await?;
+    // Two of the three nodes that it knows may be silent, and it draws them by chance: ten tries were once too few.
+    let mut client = Client::user(seed).hasty(CALL_TIMEOUT / 4);
+    let updated: wf::UpdateNamespaceResponse = client.insist("UpdateNamespace", request).await?;
     namespace_id.set(updated.namespace_info.map(|info| info.id));
     Ok(())
 }

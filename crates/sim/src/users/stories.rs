@@ -16,6 +16,7 @@ use crate::workflow::{REFUSED, SLOW};
 
 /// Of who watches.
 const GLANCE_PAUSE: Duration = Duration::from_millis(20);
+const GLANCE_TIMEOUT: Duration = Duration::from_millis(150);
 
 impl User {
     pub(super) async fn works(mut self, program: Program, rival: usize) {
@@ -140,7 +141,7 @@ impl User {
 
     /// Who is shown what is not written yet sees it change, if it looks in that moment.
     pub(super) async fn watches(mut self, script: Rc<Script>) {
-        self.client = self.client.hasty();
+        self.client = self.client.hasty(GLANCE_TIMEOUT);
         for Program { workflow_id, .. } in script.programs.iter().cycle() {
             if !script.is_watched || elapsed() >= CHAOS {
                 return;
