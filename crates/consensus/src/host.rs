@@ -366,7 +366,8 @@ impl Inner {
 
     async fn start(self: &Arc<Self>, start: Start) -> Result<Replica, Box<dyn std::error::Error + Send + Sync>> {
         let store = blocking(|| Store::open(start.group, self.kv.clone(), start.ranges, start.observer))?;
-        let log = Log::new(self.wal.group(start.group), Arc::clone(&store.copies), self.config.append_bytes_max);
+        let (wal, pipeline) = (self.wal.group(start.group), Pipeline::new());
+        let log = Log::new(wal, Arc::clone(&store.copies), self.config.append_bytes_max).plant(&pipeline);
         self.check_pair(&store, &log)?;
         // A node that never voted or acknowledged anything owes nobody a lease.
         let is_new = log.is_pristine() && store.record().log_id.is_none();
@@ -390,7 +391,6 @@ impl Inner {
         let is_single = membership.voter_ids().eq([replica.to_raft()]);
         let hold_until = (!is_new && !is_single).then(|| started + self.hold_down());
 
-        let pipeline = Pipeline::new();
         let (role_tx, role) = watch::channel(Role::Follower { term: Term::default(), leader: None });
         self.spawn(watch_role(raft.clone(), store.clone(), pipeline.clone(), sleeper.clone(), role_tx));
         self.spawn(run_until_stopped(pipeline.clone().run(raft.clone()), role.clone()));

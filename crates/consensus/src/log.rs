@@ -26,6 +26,7 @@ pub(crate) use self::ahead::Filler;
 use crate::codec::{self, DecodeError, proto};
 use crate::copy::Copies;
 use crate::nap::Naps;
+use crate::pipeline::Pipeline;
 use crate::types::{Entry, LogId, METADATA, Membership, Payload, TypeConfig, Vote, log_id};
 
 /// The log of a shard is told what is committed with one of so many entries. A start applies the others once it has a leader.
@@ -51,6 +52,8 @@ pub(crate) struct Log {
     pub(crate) naps: Arc<Naps>,
     copies: Arc<Copies>,
     append_bytes_max: usize,
+    /// Only for [`Planted::AckBeforeQuorum`].
+    planted: Option<Arc<Pipeline>>,
 }
 
 impl Log {
@@ -62,7 +65,13 @@ impl Log {
             naps: Arc::default(),
             copies,
             append_bytes_max,
+            planted: None,
         }
+    }
+
+    /// See [`Planted::AckBeforeQuorum`].
+    pub(crate) fn plant(self, pipeline: &Arc<Pipeline>) -> Self {
+        Self { planted: Planted::AckBeforeQuorum.is_on().then(|| Arc::clone(pipeline)), ..self }
     }
 
     /// Whether nothing was ever written here: no vote, no entry, nothing purged.
@@ -262,7 +271,10 @@ impl RaftLogStorage<TypeConfig> for Log {
         I: IntoIterator<Item = Entry> + Send,
         I::IntoIter: Send,
     {
-        let entries = entries.into_iter().inspect(|entry| self.naps.note_appended(entry));
+        let entries = entries.into_iter().inspect(|entry| {
+            self.naps.note_appended(entry);
+            self.planted.iter().for_each(|pipeline| pipeline.plant_ack(entry));
+        });
         let entries: Vec<_> = entries.map(codec::encode_entry).collect();
         // A node serves from its copy of group 0 before it knows a leader.
         let has_hint =

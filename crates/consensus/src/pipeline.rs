@@ -20,7 +20,7 @@ use std::future::IntoFuture;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use base::{Mishap, NodeId, Planted, Reached, Term};
+use base::{Mishap, NodeId, Reached, Term};
 use futures_util::FutureExt;
 use openraft::errors::{ClientWriteError, ForwardReason, ForwardToLeader};
 use openraft::raft::ClientWriteResult;
@@ -29,7 +29,7 @@ use tokio::sync::{Notify, oneshot};
 
 use crate::allowance::Claim;
 use crate::sleep::Sleeper;
-use crate::types::{Command, CommittedLeader, LogId, Outcome, Raft, Receipt, TypeConfig};
+use crate::types::{Command, CommittedLeader, Entry, LogId, Outcome, Payload, Raft, Receipt, TypeConfig};
 use crate::{ProposeError, Proposed, replica};
 
 /// How long refused proposals wait before they are submitted again.
@@ -228,12 +228,7 @@ impl Pipeline {
         // first, and the core waits for the lock.
         state.in_flight.insert(seq, waiting);
         match tokio::task::unconstrained(write.into_future()).now_or_never() {
-            Some(Ok(())) => {
-                if Planted::AckBeforeQuorum.is_on() {
-                    plant_ack(state, raft, seq);
-                }
-                Ok(())
-            }
+            Some(Ok(())) => Ok(()),
             Some(Err(_)) => {
                 state.in_flight.remove(&seq);
                 Err(ProposeError::Stopped)
@@ -376,6 +371,21 @@ impl Pipeline {
         }
     }
 
+    /// See [`base::Planted::AckBeforeQuorum`]. The proposal stays in flight, and its commit is told to nobody.
+    pub(crate) fn plant_ack(&self, entry: &Entry) {
+        let Payload::Normal(command) = &entry.payload else { return };
+        let mut state = self.lock();
+        // Those behind one that was refused are appended in vain, and come again.
+        let unanswered =
+            if state.is_behind() { None } else { state.in_flight.values_mut().find(|sent| sent.command == *command) };
+        if let Some(waiting) = unanswered {
+            let reply = std::mem::replace(&mut waiting.reply, oneshot::channel().0);
+            drop(reply.send(Ok(Proposed { index: entry.log_id.index })));
+            // Readers wait for it. Else they would miss it in every run, and not only where it is lost.
+            state.committed_index = entry.log_id.index;
+        }
+    }
+
     fn failed(&self, term: Term, seq: u64, error: &ClientWriteError<TypeConfig>) {
         let mut state = self.lock();
         if state.term != term {
@@ -405,17 +415,6 @@ async fn depose(raft: &Raft) {
     if let Some(successor) = successor {
         // One that has stopped leads no more either.
         raft.trigger().transfer_leader(successor).await.ok();
-    }
-}
-
-/// See [`Planted::AckBeforeQuorum`]. The index is a guess at where the
-/// entry will stand.
-fn plant_ack(state: &mut State, raft: &Raft, seq: u64) {
-    let last = raft.metrics().borrow_watched().last_log_index.unwrap_or(0);
-    let index = last + state.in_flight.len() as u64;
-    if let Some(waiting) = state.in_flight.get_mut(&seq) {
-        let reply = std::mem::replace(&mut waiting.reply, oneshot::channel().0);
-        drop(reply.send(Ok(Proposed { index })));
     }
 }
 
