@@ -26,11 +26,12 @@ mod tasks_kept;
 mod timers_never_early;
 mod updates_exactly_once;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use temporalio_protos::temporal::api::history::v1::HistoryEvent;
 
 use crate::record::Event;
+use crate::users::chains::successor;
 
 type Check = fn(&[Event], &Finals<'_>) -> Vec<String>;
 
@@ -106,6 +107,15 @@ pub(crate) fn check(events: &[Event]) -> Vec<String> {
     verdicts
         .flat_map(|(name, found)| found.into_iter().map(move |violation| format!("{name} violated: {violation}")))
         .collect()
+}
+
+/// The same for a run that has not come to its end. What a user had read of a chain until then is not all that is left of it.
+pub(crate) fn check_unfinished(mut events: Vec<Event>) -> Vec<String> {
+    let goes_on = |runs: &Runs<'_>| runs.current().events.last().and_then(successor).is_some();
+    let unread = finals(&events).into_iter().filter(|(_, runs)| goes_on(runs));
+    let unread: BTreeSet<_> = unread.map(|(workflow_id, _)| workflow_id.to_owned()).collect();
+    events.retain(|event| !matches!(event, Event::Final { workflow_id, .. } if unread.contains(workflow_id)));
+    check(&events)
 }
 
 /// What violates each invariant, by its name.

@@ -50,7 +50,21 @@ const QUICK: &[Planted] = &[
     Planted::SkipEventsMeanwhile,
 ];
 /// Seeds that have found what the first ones do not: they are tried before the others.
-const HINTS: &[(Planted, u64)] = &[(Planted::OneZone, 44), (Planted::VoteTooSoon, 36), (Planted::ListUnproved, 65)];
+const HINTS: &[(Planted, u64)] = &[
+    (Planted::OneZone, 44),
+    (Planted::VoteTooSoon, 36),
+    (Planted::ListUnproved, 65),
+    (Planted::AckBeforeQuorum, 15),
+    (Planted::SkipFsync, 7),
+];
+/// Defects by which nothing wrong happens, but something never does.
+const STALLING: &[Planted] = &[Planted::PurgeEarly, Planted::ForgetTimers, Planted::ForgetTasks, Planted::DropErrand];
+/// The invariants that say so.
+const STANDSTILL: &[&str] = &["liveness", "time passes"];
+/// Defects by which what was acknowledged is lost. They do other harm, too, which does not show that a loss would be seen.
+const LOSING: &[Planted] = &[Planted::AckBeforeQuorum, Planted::SkipFsync, Planted::AnswerBeforeCommit];
+/// The invariants that say so.
+const LOSS: &[&str] = &["started once", "signals exactly once", "updates exactly once", "history immutable"];
 /// Seeds whose trace is compared with itself.
 const REPEATED_SEEDS: [u64; 3] = [1, 2, 3];
 
@@ -96,23 +110,26 @@ fn is_repeatable(seed: u64) -> bool {
 
 /// How it was found, or why not.
 fn find(planted: Planted) -> Result<String, String> {
-    let mut found = None;
+    let (mut found, mut failed) = (None, 0);
     let hints = HINTS.iter().filter(|(found, _)| *found == planted).map(|(_, seed)| *seed);
     run_all(hints.chain(1..=SEEDS_MAX).map(Job::Seed), Some(planted), |ran| {
-        if !ran.is_good {
-            found.get_or_insert(ran);
-        }
+        failed += u32::from(!ran.is_good);
+        found = found.take().or_else(|| judged(planted, &ran));
         found.is_none()
     });
-    judged(&found.ok_or_else(|| format!("NOT found in {SEEDS_MAX} seeds"))?)
+    found.unwrap_or_else(|| Err(format!("NOT found in {SEEDS_MAX} seeds, of which {failed} failed for something else")))
 }
 
-/// A run that fails has found something only if it says what.
-fn judged(ran: &Ran) -> Result<String, String> {
-    match ran.verdict() {
-        Some(verdict) => Ok(format!("found with {:?}: {verdict:.200}", ran.job)),
-        None => Err(format!("NOT found: {:?} ended without a verdict:\n{}", ran.job, ran.text)),
+/// A run that fails has found a defect only if it names the harm that this does. None: the next run may.
+fn judged(planted: Planted, ran: &Ran) -> Option<Result<String, String>> {
+    if !ran.is_good && ran.verdict().is_none() {
+        return Some(Err(format!("NOT found: {:?} ended without a verdict:\n{}", ran.job, ran.text)));
     }
+    let is_harm = |line: &&str| {
+        let is_of = |invariants: &[&str]| invariants.iter().any(|name| line.starts_with(name));
+        if LOSING.contains(&planted) { is_of(LOSS) } else { is_of(STANDSTILL) == STALLING.contains(&planted) }
+    };
+    Some(Ok(format!("found with {:?}: {:.200}", ran.job, ran.violations().find(is_harm)?)))
 }
 
 #[cfg(test)]
@@ -124,11 +141,34 @@ mod tests {
         assert!(HINTS.iter().all(|(_, seed)| (1..=SEEDS_MAX).contains(seed)), "make the defect more common instead");
     }
 
+    fn failed(planted: Planted, text: &str) -> Option<Result<String, String>> {
+        judged(planted, &Ran { job: Job::Seed(1), is_good: false, text: text.to_owned() })
+    }
+
     #[test]
     fn a_run_that_only_dies_has_found_nothing() {
-        let failed = |text: &str| judged(&Ran { job: Job::Seed(1), is_good: false, text: text.to_owned() });
+        let failed = |text| failed(Planted::SkipFsync, text).unwrap();
         assert!(failed("").is_err());
         assert!(failed("error: unexpected argument '--planted'").is_err());
         assert_eq!(failed("started once violated: twice").unwrap(), "found with Seed(1): started once violated: twice");
+    }
+
+    #[test]
+    fn a_defect_is_found_by_its_own_harm() {
+        let (stands, wrong, lost) =
+            ("liveness violated: 1\n", "chains whole violated: 2\n", "started once violated: 3\n");
+        let finds = |lines: &[&str]| {
+            let found = [Planted::ForgetTimers, Planted::SkipFsync, Planted::HandOutTwice];
+            found.map(|planted| failed(planted, &lines.concat()).and_then(|found| found.unwrap().pop()))
+        };
+        assert_eq!(finds(&[stands]), [Some('1'), None, None]);
+        assert_eq!(finds(&[wrong]), [None, None, Some('2')]);
+        assert_eq!(finds(&[stands, wrong, lost]), [Some('1'), Some('3'), Some('2')]);
+    }
+
+    #[test]
+    fn losses_are_named_by_invariants_that_there_are() {
+        let all = crate::invariants::verdicts(&[]);
+        assert!(LOSS.iter().all(|wanted| all.iter().any(|(name, _)| name == wanted)));
     }
 }

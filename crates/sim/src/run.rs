@@ -54,7 +54,7 @@ pub(crate) fn one(case: &Case, quiet: bool, watch: Option<Watch>) -> ExitCode {
         Ok(Err(reason)) => {
             // What was promised can be judged even when the run did not come to its end.
             let mut violations = vec![reason];
-            violations.extend(invariants::check(&record.events()));
+            violations.extend(invariants::check_unfinished(record.events()));
             violations
         }
     };

@@ -63,11 +63,15 @@ impl Ran {
         self.text.lines().rev().find_map(|line| line.strip_prefix(word)).unwrap_or_default()
     }
 
+    /// The lines that name one.
+    pub(crate) fn violations(&self) -> impl Iterator<Item = &str> {
+        self.text.lines().filter(|line| line.contains(" violated: "))
+    }
+
     /// The invariant that is violated. That something hangs says less than what is wrong. None also
     /// for a run that was killed, or could not begin.
     pub(crate) fn verdict(&self) -> Option<&str> {
-        let violations = self.text.lines().filter(|line| line.contains(" violated: "));
-        violations.min_by_key(|line| line.starts_with("liveness"))
+        self.violations().min_by_key(|line| line.starts_with("liveness"))
     }
 }
 

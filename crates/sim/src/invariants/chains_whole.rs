@@ -64,4 +64,11 @@ mod tests {
         assert_eq!(violations_of(check, &[run("a", "", "b"), run("b", "x", "")]), 1, "another run's successor");
         assert_eq!(violations_of(check, &[run("a", "", "c"), run("b", "", "c"), run("c", "a", "")]), 2, "two chains");
     }
+
+    #[test]
+    fn one_that_is_still_being_read_is_not_judged() {
+        let is_broken = |events| super::super::check_unfinished(events).iter().any(|line| line.starts_with("chains"));
+        assert!(!is_broken(vec![run("a", "", "b")]));
+        assert!(is_broken(vec![run("a", "", "b"), run("b", "x", "")]));
+    }
 }

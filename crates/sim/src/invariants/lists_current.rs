@@ -83,6 +83,7 @@ mod tests {
         assert_eq!(count(1, &[]), 1, "missing");
         assert_eq!(count(1, &[closed; 2]), 0, "it has closed while the first page was put together");
         assert_eq!(count(2, &[open]), 1, "an old state");
+        assert_eq!(count(2, &[open, closed]), 2, "an old state, and twice though it was closed");
         assert_eq!(count(0, &[&[Status::Running, Status::Failed]]), 1, "twice on a page");
         assert_eq!([count(0, &[open; 2]), count(0, &[closed, open]), count(2, &[closed; 2])], [1; 3], "twice");
         let glimpse = |since, status| Event::Glimpsed { pages: vec![vec![("run".to_owned(), status)]], since };
