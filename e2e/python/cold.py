@@ -55,19 +55,24 @@ class Store:
             node.fill("filled", WORKFLOWS, [*exactly(WORKFLOWS, "activities"), *NAME, "--verify-max", "0"])
 
 
+def drop(data: str, files: str) -> None:
+    """From the page cache."""
+    for path in pathlib.Path(data).glob(files):
+        # Files come and go meanwhile.
+        with contextlib.suppress(FileNotFoundError), open(path, "rb") as file:
+            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+
+
 @contextlib.contextmanager
 def dropping(data: str, files: str = "state/*.sst") -> Iterator[None]:
     over = threading.Event()
 
-    def drop() -> None:
+    def drop_again_and_again() -> None:
         while not over.is_set():
-            for path in pathlib.Path(data).glob(files):
-                # Files come and go meanwhile.
-                with contextlib.suppress(FileNotFoundError), open(path, "rb") as file:
-                    os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+            drop(data, files)
             over.wait(DROP_SECONDS)
 
-    thread = threading.Thread(target=drop)
+    thread = threading.Thread(target=drop_again_and_again)
     thread.start()
     try:
         yield

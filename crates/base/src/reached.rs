@@ -33,6 +33,8 @@ moments! {
     LogTruncated,
     /// The log ended in a write that a power cut had torn.
     WriteTorn,
+    /// A start has read the outline of a file instead of its index.
+    OutlineRead,
     /// What was stored is not what was written, and is refused.
     DecayFound,
     /// A node that had just started was asked for a vote, and gave none.

@@ -104,7 +104,16 @@ fn value(row: u32) -> Vec<u8> {
 
 fn state_config() -> LsmConfig {
     let prefixes = PrefixExtractor { name: "fuzz", prefix_of: |key| key.get(..3), ..PrefixExtractor::NONE };
-    LsmConfig { memtable_bytes: 16 << 10, cache_bytes: 1 << 20, has_thread: false, prefixes, ..LsmConfig::default() }
+    // Some of the files have an outline.
+    let outlined_bytes_min = 512;
+    LsmConfig {
+        memtable_bytes: 16 << 10,
+        cache_bytes: 1 << 20,
+        outlined_bytes_min,
+        has_thread: false,
+        prefixes,
+        ..LsmConfig::default()
+    }
 }
 
 fn written_state() -> &'static MemoryDisk {

@@ -24,8 +24,8 @@ const ROSTER_KEY: [u8; 3] = [0xF1, 0x00, 3];
 const WRITTEN_LAST_BYTES: u64 = 16 << 10;
 /// Places in which a disk may decay.
 const DECAY_ATTEMPTS: u32 = 8;
-/// Of a checkpoint and a merge: each syncs its file, the directory, the manifest, and the directory again.
-const STATE_SYNCS: u64 = 8;
+/// Of a checkpoint and a merge: each syncs its file, maybe an outline, the directory, the manifest, and the directory again.
+const STATE_SYNCS: u64 = 10;
 /// About what a start does to one disk, with its checkpoint. Syncs are not counted.
 const START_WRITES: u64 = 8;
 

@@ -18,6 +18,7 @@ const CONFIG: LsmConfig = LsmConfig {
     cache_bytes: 1 << 20,
     fence_cache_bytes: 4 << 10,
     filter_bytes_max: 128,
+    outlined_bytes_min: 1 << 10,
     has_thread: false,
     prefixes: history::PREFIXES,
     reserve: DiskReserve::Automatic,

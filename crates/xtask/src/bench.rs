@@ -42,6 +42,8 @@ pub(crate) enum Part {
     Closed64,
     /// The memory of a node that has stored long ids or many bytes.
     Memory,
+    /// What a start reads of a large store that is not in the page cache.
+    Starts,
     /// A node that is older than its retention, and removes as many workflows as come.
     Steady,
     /// Removals and timers that come at a moderate rate, from a large store.
@@ -197,6 +199,7 @@ fn prepare(part: Part) -> Result<(&'static str, Option<OsString>)> {
         Part::Closed => ("aging.py", Some("closed".into())),
         Part::Closed64 => ("aging.py", Some("closed64".into())),
         Part::Memory => ("memory.py", None),
+        Part::Starts => ("starts.py", None),
         Part::Steady => ("steady.py", None),
         Part::WakeUps => ("wake_ups.py", None),
         Part::Full => ("full.py", None),

@@ -42,7 +42,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use self::ahead::ReadAhead;
-use self::file::{Caches, SortedFile, Writer, file_name};
+use self::file::{Caches, SortedFile, Writer, file_name, number_of, outline};
 use self::garbage::{Hidden, Newer, Older};
 use self::layer::{Found, Layer, Merge, Value, Way, join_ranges};
 use self::manifest::Manifest;
@@ -66,6 +66,8 @@ pub struct LsmConfig {
     pub fence_cache_bytes: u64,
     /// A larger filter of a file is not held in memory. Files of like size are merged, so that few are just below this.
     pub filter_bytes_max: usize,
+    /// A file whose index has so much gets an outline, which a start reads instead.
+    pub outlined_bytes_min: u64,
     /// Whether files are merged by a thread of the engine, or by who asks for a checkpoint.
     pub has_thread: bool,
     pub prefixes: PrefixExtractor,
@@ -83,6 +85,8 @@ impl Default for LsmConfig {
             fence_cache_bytes: 16 << 20,
             // Of about 300,000 small workflows: of flushes, and of their first merges.
             filter_bytes_max: 4 << 20,
+            // Twice that of such a first merge.
+            outlined_bytes_min: 8 << 20,
             has_thread: true,
             prefixes: PrefixExtractor::NONE,
             reserve: DiskReserve::Automatic,
@@ -478,7 +482,6 @@ impl Shared {
     fn open(disk: Arc<dyn Disk>, config: LsmConfig) -> Result<Self, KvError> {
         let io = |error: io::Error| failed(&error);
         let names = disk.list().map_err(io)?;
-        let number_of = |name: &String| u64::from_str_radix(name.strip_suffix(".sst")?, 16).ok();
         let stranger = names.iter().find(|name| manifest::number_of(name).or(number_of(name)).is_none());
         let (mut manifest, found) = Manifest::read(&*disk, &names).map_err(io)?;
         let numbers = match (found, stranger) {
@@ -506,7 +509,7 @@ impl Shared {
             })?;
             files.push(Arc::new(file));
         }
-        let last_number = names.iter().filter_map(number_of).max().unwrap_or(0);
+        let last_number = names.iter().filter_map(|name| number_of(name)).max().unwrap_or(0);
         let version = Arc::new(Version { sealed: Vec::new(), files, prefixes: config.prefixes });
         Ok(Self {
             disk,
@@ -605,11 +608,13 @@ impl Shared {
                     if older.may_hold_between(start, end)? { writer.add_range(start, end) } else { Ok(()) }
                 })?;
             }
-            writer.finish()
+            let file = writer.finish()?;
+            file.iter().try_for_each(|file| outline::write(&*self.disk, file, &self.caches, extractor))?;
+            Ok(file)
         };
-        let written = write();
+        let written: io::Result<_> = write();
         if !matches!(written, Ok(Some(_)))
-            && let Err(error) = self.disk.remove(&file_name(number))
+            && let Err(error) = file::remove(&*self.disk, number)
         {
             // Removed at the next start.
             tracing::warn!(%error, file = file_name(number), "an unfinished file of the state could not be removed");
@@ -665,6 +670,14 @@ fn failed(error: &io::Error) -> KvError {
         io::ErrorKind::WouldBlock => KvError::Locked,
         _ => KvError::of_io(error),
     }
+}
+
+fn is_full(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+}
+
+fn is_busy(error: &io::Error) -> bool {
+    matches!(KvError::of_io(error), KvError::Busy(_))
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -159,30 +159,41 @@ fn so_do_files_with_rows_of_any_size() {
     let rounds = prop::collection::vec((ops, prop::collection::vec((any_scan(), key()), 24)), 1..12);
     // No filter is held, only the second, or both.
     let filter_bytes_max = prop::sample::select(vec![0, 8, 64]);
+    let outlined = prop::sample::select(vec![0, u64::MAX]);
     let depths = [Depth::Newest, Depth::Recent(4 << 10), Depth::Recent(64 << 10), Depth::All];
     let found = depths.map(|_| std::cell::Cell::new(0));
-    let outcome = runner(96).run(&(rounds, filter_bytes_max), |(rounds, filter_bytes_max)| {
-        let config = LsmConfig { has_thread: false, filter_bytes_max, prefixes: PREFIXES, ..LsmConfig::default() };
-        let (disk, mut model) = (MemoryDisk::new(), Model::new());
-        for (ops, reads) in rounds {
-            let (kv, batch) = (LsmKv::open(Arc::new(disk.clone()), config).unwrap(), Batch { ops });
-            write(&mut model, &batch);
-            kv.write(batch).unwrap();
-            kv.checkpoint().unwrap();
-            for (range, key) in reads {
-                prop_assert!(kv.scan(&range).unwrap() == scan(&model, &range), "{range:?}");
-                prop_assert!(kv.get(&key).unwrap().as_ref() == model.get(&key), "{key:?}");
-                for (depth, found) in depths.into_iter().zip(&found) {
-                    let shallow = kv.scan(&Scan { keys_only: false, ..range.clone() }.to_depth(depth)).unwrap();
-                    prop_assert!(shallow.iter().all(|(key, value)| model.get(key) == Some(value)), "{key:?}");
-                    found.set(found.get() + shallow.len());
+    let outcome =
+        runner(96).run(&(rounds, filter_bytes_max, outlined), |(rounds, filter_bytes_max, outlined_bytes_min)| {
+            let config = LsmConfig {
+                has_thread: false,
+                filter_bytes_max,
+                outlined_bytes_min,
+                prefixes: PREFIXES,
+                ..LsmConfig::default()
+            };
+            let (disk, mut model) = (MemoryDisk::new(), Model::new());
+            for (ops, reads) in rounds {
+                let (kv, batch) = (LsmKv::open(Arc::new(disk.clone()), config).unwrap(), Batch { ops });
+                write(&mut model, &batch);
+                kv.write(batch).unwrap();
+                kv.checkpoint().unwrap();
+                for (range, key) in reads {
+                    prop_assert!(kv.scan(&range).unwrap() == scan(&model, &range), "{range:?}");
+                    prop_assert!(kv.get(&key).unwrap().as_ref() == model.get(&key), "{key:?}");
+                    for (depth, found) in depths.into_iter().zip(&found) {
+                        let shallow = kv.scan(&Scan { keys_only: false, ..range.clone() }.to_depth(depth)).unwrap();
+                        prop_assert!(shallow.iter().all(|(key, value)| model.get(key) == Some(value)), "{key:?}");
+                        found.set(found.get() + shallow.len());
+                    }
+                    let from = kv.scan(&Scan::prefix(key.clone(), 3).to_depth(Depth::OfStart)).unwrap();
+                    prop_assert!(
+                        from.first().filter(|row| row.0 == key).map(|row| &row.1) == model.get(&key),
+                        "{key:?}"
+                    );
                 }
-                let from = kv.scan(&Scan::prefix(key.clone(), 3).to_depth(Depth::OfStart)).unwrap();
-                prop_assert!(from.first().filter(|row| row.0 == key).map(|row| &row.1) == model.get(&key), "{key:?}");
             }
-        }
-        Ok(())
-    });
+            Ok(())
+        });
     assert!(outcome.is_ok(), "{:.500}", outcome.unwrap_err().to_string());
     let [newest, less, more, all] = found.map(std::cell::Cell::into_inner);
     assert!(0 < newest && newest < all && less < more && more <= all, "{newest}, {less}, {more} and {all} rows");

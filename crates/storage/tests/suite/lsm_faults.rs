@@ -19,6 +19,8 @@ const CONFIG: LsmConfig = LsmConfig {
     cache_bytes: 1 << 20,
     fence_cache_bytes: 0,
     filter_bytes_max: 0,
+    // Some files have an outline.
+    outlined_bytes_min: 130,
     has_thread: false,
     prefixes: PREFIXES,
     reserve: DiskReserve::Automatic,
@@ -92,6 +94,7 @@ fn no_power_cut_loses_a_checkpoint_or_half_a_batch() {
     for seed in 0..4 {
         let whole = MemoryDisk::new();
         live(&whole, &mut Random::new(seed), &mut Possible(vec![State::new()])).unwrap();
+        assert!(whole.list().unwrap().iter().any(|name| name.ends_with(".outline")));
         let writes = whole.writes();
         assert!(writes > 60, "{writes}");
         for cut in 0..=writes {

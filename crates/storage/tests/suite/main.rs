@@ -14,6 +14,7 @@ mod lsm_faults;
 mod lsm_fences;
 mod lsm_large_rows;
 mod lsm_merges;
+mod lsm_outlines;
 mod lsm_prefixes;
 mod observed;
 mod pair;

@@ -1,11 +1,12 @@
 //! Where the blocks of a file begin.
 //!
 //! Fences grow with the bytes that are stored, so they stay in the file, and are read in *leaves* through a cache. Only
-//! where each leaf begins is always in memory. The file knows nothing of leaves: they are told off when it is written or opened.
+//! where each leaf begins is always in memory. The file knows nothing of leaves: they are told off when it is written, or when its index is read.
 //! See `docs/rfd/0043-fences.md`.
 
 mod builder;
 mod leaf;
+mod outline;
 
 use std::io;
 use std::sync::Arc;
@@ -144,9 +145,18 @@ impl Fences {
         if self.file.read_at(offset, &mut stored)? < stored.len() || crc32c::crc32c(&stored) != branch.crc {
             return Err(damaged(self.number, &format!("its index at {offset} does not check out")));
         }
-        let leaf = Arc::new(Leaf::new(stored.into(), branch.blocks_from));
+        Ok(self.cache_leaf(branch, stored.into()))
+    }
+
+    fn cache_leaf(&self, branch: &Branch, stored: Box<[u8]>) -> Arc<Leaf> {
+        let leaf = Arc::new(Leaf::new(stored, branch.blocks_from));
         self.cache.insert(self.place(branch), Arc::clone(&leaf));
-        Ok(leaf)
+        leaf
+    }
+
+    /// For leaves that nobody has asked for. So a small store never reads one, and in a large one no new file drives out those that are in use.
+    fn cache_has_room(&self) -> bool {
+        self.cache.weight() < self.cache.capacity() / 2
     }
 
     fn place(&self, branch: &Branch) -> (u64, u64) {

@@ -2,14 +2,15 @@
 //!
 //! ```text
 //! blocks of rows ─▶ blocks of deleted ranges ─▶ second filter ─▶ index ─▶ footer
-//! footer: magic | index offset u64 | index length u64 | crc32c of the index u32 | of the footer u32
 //! ```
-//! The index has the [`Fences`] of rows and of ranges, and the main filter. The two filters are its [`Summary`].
+//! The index has the [`Fences`] of rows and of ranges, and the main filter. The two filters are its [`Summary`]. A large file has an [`outline`] of these beside it.
 //!
 //! A *large row* is a block by itself, and its fence is its whole key: only who wants its value reads it. A gap of one byte
 //! before the block says so. Versions that do not know of that pass over it, and leave none in their own files.
 
 mod cursor;
+mod footer;
+pub(super) mod outline;
 mod output;
 mod probe;
 mod spool;
@@ -20,11 +21,12 @@ use std::io;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use bytes::{Buf as _, Bytes};
+use bytes::Bytes;
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
 
 pub(super) use self::cursor::FileCursor;
+use self::footer::Footer;
 pub(super) use self::probe::{Item, Probe};
 pub(super) use self::spool::Scratch;
 use self::summary::Summary;
@@ -35,12 +37,11 @@ use super::fences::{Fence, Fences, FencesBuilder, LeafCache, leaf_cache};
 use super::filter::Home;
 use super::layer::{Found, Span, Way};
 use super::prefix::{Digest, PrefixExtractor};
-use super::section::{Section, ensure};
+use super::section::Section;
 use crate::disk::{Disk, DiskFile, OpenMode};
 use crate::kv::KeyRange;
 
-const MAGIC: &[u8; 8] = b"PRPTSST1";
-const FOOTER_BYTES: usize = 32;
+const SUFFIX: &str = ".sst";
 
 /// Blocks in memory, by the number of the file and the offset.
 type BlockCache = Cache<(u64, u64), Arc<Block>, BlockWeight>;
@@ -59,16 +60,23 @@ pub(super) struct Caches {
     blocks: Arc<BlockCache>,
     leaves: Arc<LeafCache>,
     filter_bytes_max: usize,
+    outlined_bytes_min: u64,
 }
 
 impl Caches {
-    pub(super) fn new(&LsmConfig { cache_bytes, fence_cache_bytes, filter_bytes_max, .. }: &LsmConfig) -> Self {
+    pub(super) fn new(config: &LsmConfig) -> Self {
+        let &LsmConfig { cache_bytes, fence_cache_bytes, filter_bytes_max, outlined_bytes_min, .. } = config;
         let blocks = cache_bytes as usize / block::BLOCK_BYTES;
         Self {
             blocks: Arc::new(Cache::with_weighter(blocks, cache_bytes, BlockWeight)),
             leaves: leaf_cache(fence_cache_bytes),
             filter_bytes_max,
+            outlined_bytes_min,
         }
+    }
+
+    fn outlines(&self, file: Footer) -> bool {
+        file.len >= self.outlined_bytes_min
     }
 
     fn home<'a>(&self, number: u64, file: &'a Arc<dyn DiskFile>) -> Home<'a> {
@@ -85,6 +93,7 @@ pub(super) struct Facts {
 pub(super) struct SortedFile {
     pub(super) number: u64,
     pub(super) facts: Facts,
+    footer: Footer,
     file: Arc<dyn DiskFile>,
     cache: Arc<BlockCache>,
     rows: Fences,
@@ -93,34 +102,48 @@ pub(super) struct SortedFile {
 }
 
 pub(super) fn file_name(number: u64) -> String {
-    format!("{number:016x}.sst")
+    format!("{number:016x}{SUFFIX}")
+}
+
+/// Of a sorted file, or of its outline.
+pub(super) fn number_of(name: &str) -> Option<u64> {
+    u64::from_str_radix(name.strip_suffix(SUFFIX).or(name.strip_suffix(outline::SUFFIX))?, 16).ok()
+}
+
+/// With its outline.
+pub(super) fn remove(disk: &dyn Disk, number: u64) -> io::Result<()> {
+    disk.remove(&file_name(number))?;
+    outline::remove(disk, number)
 }
 
 impl SortedFile {
+    /// A large one gets an outline, if it has none that is of use.
     pub(super) fn open(disk: &dyn Disk, number: u64, caches: &Caches, extractor: PrefixExtractor) -> io::Result<Self> {
-        let file = disk.open(&file_name(number), OpenMode::Existing)?;
-        Self::read_index(file, number, caches, extractor).map_err(named(number, "its index cannot be read"))
+        let (file, unreadable) =
+            (disk.open(&file_name(number), OpenMode::Existing)?, named(number, "its index cannot be read"));
+        let footer = Footer::read(&*file).map_err(&unreadable)?;
+        if caches.outlines(footer)
+            && let Some(outlined) = outline::read(disk, (number, &file, footer), caches, extractor)
+        {
+            return Ok(outlined);
+        }
+        let read = Self::read_index((number, file, footer), caches, extractor).map_err(unreadable)?;
+        outline::write(disk, &read, caches, extractor)?;
+        Ok(read)
     }
 
     fn read_index(
-        file: Arc<dyn DiskFile>,
-        number: u64,
+        (number, file, footer): (u64, Arc<dyn DiskFile>, Footer),
         caches: &Caches,
         extractor: PrefixExtractor,
     ) -> io::Result<Self> {
-        let bytes = file.len()?;
-        let footer_at = bytes.saturating_sub(FOOTER_BYTES as u64);
-        let footer: [u8; FOOTER_BYTES] = Section::new(&*file, footer_at..bytes).array()?;
-        let (magic, mut fields) = footer.split_at(MAGIC.len());
-        let (offset, len, crc) = (fields.get_u64_le(), fields.get_u64_le(), fields.get_u32_le());
-        ensure(magic == MAGIC && fields.get_u32_le() == crc32c::crc32c(&footer[..FOOTER_BYTES - 4]))?;
-        ensure(offset.checked_add(len) == Some(footer_at))?;
-        let mut index = Section::new(&*file, offset..footer_at);
-        let (facts, _for_older_versions) = (Facts { bytes, rows: index.u64()? }, index.u64()?);
+        let mut index = Section::new(&*file, footer.index());
+        let (facts, _for_older_versions) = (Facts { bytes: footer.file_bytes(), rows: index.u64()? }, index.u64()?);
         let rows = FencesBuilder::new(number, &file, &caches.leaves, 0).read(&mut index)?;
         let ranges = FencesBuilder::new(number, &file, &caches.leaves, rows.blocks_end()).read(&mut index)?;
-        let summary = Summary::read(caches.home(number, &file), extractor, ranges.blocks_end()..offset, (index, crc))?;
-        Ok(Self { number, facts, file, cache: Arc::clone(&caches.blocks), rows, ranges, summary })
+        let between = ranges.blocks_end()..footer.offset;
+        let summary = Summary::read(caches.home(number, &file), extractor, between, (index, footer.crc))?;
+        Ok(Self { number, facts, footer, file, cache: Arc::clone(&caches.blocks), rows, ranges, summary })
     }
 
     /// The offset behind the last block. No file is without any.

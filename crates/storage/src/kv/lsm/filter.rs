@@ -1,7 +1,9 @@
 //! A Bloom filter whose bits for one entry lie in one cache line. With 12 bits for each, about one of two hundred that are not there passes.
 //!
 //! A small one is *held* in memory. A large one stays in its file, and is read a page at a time: of that only a checksum
-//! of each page is in memory, noted while it was written or checked.
+//! of each page is in memory, noted while it was written or first read.
+//!
+//! In an outline: `offset in the file u64, or 0 if it is held | lines u64 | those, or the checksums of its pages`
 
 mod builder;
 
@@ -10,7 +12,7 @@ use std::sync::Arc;
 
 pub(super) use self::builder::FilterBuilder;
 use super::file::damaged;
-use super::section::{PIECE_BYTES, Section, ensure};
+use super::section::{PIECE_BYTES, Put, Section, ensure};
 use crate::disk::DiskFile;
 
 const PROBES: u32 = 6;
@@ -56,7 +58,7 @@ impl Filter {
         let kept = if lines * LINE_BYTES <= home.held_bytes_max {
             Kept::Held(Vec::with_capacity(lines))
         } else {
-            let crcs = Vec::with_capacity((lines * LINE_BYTES).div_ceil(PAGE_BYTES));
+            let crcs = Vec::with_capacity(pages_of(lines));
             Kept::Paged(Pages { number: home.number, file: Arc::clone(home.file), offset, crcs })
         };
         Self { lines, kept }
@@ -76,6 +78,32 @@ impl Filter {
         let mut filter = Self::new(home, stored.offset(), stored.left() / LINE_BYTES);
         while stored.left() > 0 {
             filter.add(stored.take(stored.left().min(PIECE_BYTES))?);
+        }
+        Ok(filter)
+    }
+
+    pub(super) fn outline(&self, put: Put<'_>) -> io::Result<()> {
+        let offset = if let Kept::Paged(pages) = &self.kept { pages.offset } else { 0 };
+        put([offset, self.lines as u64].map(u64::to_le_bytes).as_flattened())?;
+        match &self.kept {
+            Kept::Held(lines) => lines.iter().try_for_each(|line| put(line.0.map(u64::to_le_bytes).as_flattened())),
+            Kept::Paged(pages) => pages.crcs.iter().try_for_each(|crc| put(&crc.to_le_bytes())),
+        }
+    }
+
+    /// With the same `held_bytes_max` as that which was outlined.
+    pub(super) fn of_outline(home: Home<'_>, outline: &mut Section<'_>) -> io::Result<Self> {
+        let (offset, lines) = (outline.u64()?, outline.u64()?);
+        // Room is taken before the outline is known to be whole.
+        ensure((1..=home.file.len()? / LINE_BYTES as u64).contains(&lines))?;
+        let mut filter = Self::new(home, offset, lines as usize);
+        match &mut filter.kept {
+            Kept::Held(held) => {
+                (0..lines).try_for_each(|_| outline.take(LINE_BYTES).map(|line| held.push(Line::read(line))))?
+            }
+            Kept::Paged(Pages { crcs, .. }) => {
+                (0..pages_of(filter.lines)).try_for_each(|_| outline.u32().map(|crc| crcs.push(crc)))?
+            }
         }
         Ok(filter)
     }
@@ -134,6 +162,10 @@ impl Line {
     fn has(&self, hash: u64) -> bool {
         bits(hash).fold(0, |missing, at| missing | 1 << (at % 64) & !self.0[at / 64]) == 0
     }
+}
+
+fn pages_of(lines: usize) -> usize {
+    (lines * LINE_BYTES).div_ceil(PAGE_BYTES)
 }
 
 /// Lines are in the order of the hashes.

@@ -7,14 +7,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::compaction::{self, Limits, Setback, Size};
-use super::file::{SortedFile, file_name};
+use super::file::{self, SortedFile};
 use super::garbage::{Newer, Older};
 use super::layer::Layer;
 use super::prefix::PrefixExtractor;
 use super::survey::Survey;
 use super::throttle::{Lead, Throttle};
-use super::{Shared, lock};
-use crate::{KvError, Space};
+use super::{Shared, is_busy, is_full, lock};
+use crate::Space;
 
 /// What is remembered from one flush to the next.
 pub(super) struct Merging {
@@ -131,7 +131,7 @@ impl Shared {
             let at = place(files, &merged[0]);
             drop(files.splice(at..at + merged.len(), file));
         })?;
-        merged.iter().try_for_each(|file| self.disk.remove(&file_name(file.number)))
+        merged.iter().try_for_each(|merged| file::remove(&*self.disk, merged.number))
     }
 
     /// Not their version, which would keep its memtables for as long as a merge takes.
@@ -148,12 +148,4 @@ impl Shared {
 /// It changes: flushes put new ones before it.
 fn place(files: &[Arc<SortedFile>], wanted: &SortedFile) -> usize {
     files.iter().position(|file| file.number == wanted.number).expect("no merge removes a file that another one reads")
-}
-
-fn is_full(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
-}
-
-fn is_busy(error: &io::Error) -> bool {
-    matches!(KvError::of_io(error), KvError::Busy(_))
 }

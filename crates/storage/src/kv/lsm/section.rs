@@ -8,6 +8,9 @@ use crate::disk::DiskFile;
 /// Of what is read or written at once.
 pub(super) const PIECE_BYTES: usize = 256 << 10;
 
+/// Takes what is to be such a part, piece by piece.
+pub(super) type Put<'a> = &'a mut dyn FnMut(&[u8]) -> io::Result<()>;
+
 /// Nothing that it gives is to be believed before [`Section::check`]. Errors of the kind `InvalidData` do not name the file.
 pub(super) struct Section<'a> {
     file: &'a dyn DiskFile,

@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use super::leaf::{Leaf, push_fence};
+use super::leaf::push_fence;
 use super::{Branch, Fences, LEAF_FENCES, LeafCache};
 use crate::disk::DiskFile;
 use crate::kv::lsm::key::head_of;
@@ -69,13 +69,10 @@ impl FencesBuilder {
     }
 
     fn end_leaf(&mut self) {
-        let Fences { number, cache, branches, .. } = &mut self.fences;
-        let Some(branch) = branches.last_mut() else { return };
+        let Some(branch) = self.fences.branches.last_mut() else { return };
         (branch.len, branch.crc) = (self.stored.len() as u32, crc32c::crc32c(&self.stored));
-        // So a small store never reads one, and in a large one no new file drives out those that are in use.
-        if cache.weight() < cache.capacity() / 2 {
-            let leaf = Leaf::new(self.stored[..].into(), branch.blocks_from);
-            cache.insert((*number, branch.blocks_from), Arc::new(leaf));
+        if let Some(branch) = self.fences.branches.last().filter(|_| self.fences.cache_has_room()) {
+            self.fences.cache_leaf(branch, self.stored[..].into());
         }
         self.stored.clear();
     }

@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use super::MAGIC;
+use super::footer::Footer;
 use crate::disk::DiskFile;
 use crate::kv::lsm::section::PIECE_BYTES;
 
@@ -84,10 +84,9 @@ impl<'a> Index<'a> {
         self.out.put(bytes)
     }
 
-    pub(super) fn put_footer(self) -> io::Result<()> {
-        let len = self.offset() - self.begin;
-        let footer = [&MAGIC[..], &self.begin.to_le_bytes(), &len.to_le_bytes(), &self.crc.to_le_bytes()].concat();
-        self.out.put(&footer)?;
-        self.out.put(&crc32c::crc32c(&footer).to_le_bytes())
+    pub(super) fn put_footer(self) -> io::Result<Footer> {
+        let footer = Footer { offset: self.begin, len: self.offset() - self.begin, crc: self.crc };
+        self.out.put(&footer.to_bytes())?;
+        Ok(footer)
     }
 }

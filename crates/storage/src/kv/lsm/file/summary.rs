@@ -21,7 +21,7 @@ use super::output::{Index, Output};
 use super::{Scratch, named};
 use crate::kv::lsm::filter::{Filter, FilterBuilder, Home, LINE_BYTES};
 use crate::kv::lsm::prefix::{Digest, PrefixExtractor};
-use crate::kv::lsm::section::{Section, ensure};
+use crate::kv::lsm::section::{Put, Section, ensure};
 
 /// Of the id, for each thing that the second filter has been.
 const SEED_OF_PREFIXES: u64 = 0;
@@ -76,6 +76,30 @@ impl Summary {
         // Only now: it is the index that says where it is.
         let (second, has_wide_ranges) = second.map_err(named(home.number, "its second filter cannot be read"))?;
         Ok(Self { main, second, has_wide_ranges })
+    }
+
+    /// Else it is of an older version or of another extractor, and all of it is in memory.
+    pub(super) fn has_dates(&self) -> bool {
+        matches!(self.second, Second::Undated { .. })
+    }
+
+    /// `has wide ranges u8 | marks dated ranges u8 | first date u64 | last date u64 | second filter | main filter`
+    ///
+    /// # Panics
+    /// Unless it [has dates](Self::has_dates).
+    pub(super) fn outline(&self, put: Put<'_>) -> io::Result<()> {
+        let Second::Undated { filter, dates, marks_dated_ranges } = &self.second else { panic!("it has no dates") };
+        put(&[self.has_wide_ranges, *marks_dated_ranges].map(u8::from))?;
+        put([*dates.start(), *dates.end()].map(u64::to_le_bytes).as_flattened())?;
+        filter.outline(put)?;
+        self.main.outline(put)
+    }
+
+    pub(super) fn of_outline(home: Home<'_>, outline: &mut Section<'_>) -> io::Result<Self> {
+        let [has_wide_ranges, marks_dated_ranges] = outline.array()?.map(|flag| flag != 0);
+        let (dates, filter) = (outline.u64()?..=outline.u64()?, Filter::of_outline(for_second(home), outline)?);
+        let second = Second::Undated { filter, dates, marks_dated_ranges };
+        Ok(Self { main: Filter::of_outline(home, outline)?, second, has_wide_ranges })
     }
 
     fn answer(&self, digest: Digest) -> Answer<'_> {

@@ -163,9 +163,9 @@ impl<'a> Writer<'a> {
         let lost = named(number, "its fences were damaged while it was written");
         let (rows, ranges) = (rows.write(&mut index).map_err(&lost)?, ranges.write(&mut index).map_err(&lost)?);
         let summary = summary.write_main(home, &mut index)?;
-        index.put_footer()?;
+        let footer = index.put_footer()?;
         let (facts, cache) = (Facts { bytes: out.offset(), ..facts }, Arc::clone(&caches.blocks));
-        Ok(Some(SortedFile { number, facts, file: out.finish()?, cache, rows, ranges, summary }))
+        Ok(Some(SortedFile { number, facts, footer, file: out.finish()?, cache, rows, ranges, summary }))
     }
 
     fn end_block(&mut self) -> io::Result<()> {
