@@ -26,7 +26,7 @@ mod tasks_kept;
 mod timers_never_early;
 mod updates_exactly_once;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use temporalio_protos::temporal::api::history::v1::HistoryEvent;
 
@@ -103,19 +103,21 @@ const ALL: &[(&str, Check)] = &[
 
 /// One line for each violation.
 pub(crate) fn check(events: &[Event]) -> Vec<String> {
-    let verdicts = verdicts(events).into_iter();
-    verdicts
-        .flat_map(|(name, found)| found.into_iter().map(move |violation| format!("{name} violated: {violation}")))
-        .collect()
+    lines(events, &finals(events))
 }
 
 /// The same for a run that has not come to its end. What a user had read of a chain until then is not all that is left of it.
-pub(crate) fn check_unfinished(mut events: Vec<Event>) -> Vec<String> {
-    let goes_on = |runs: &Runs<'_>| runs.current().events.last().and_then(successor).is_some();
-    let unread = finals(&events).into_iter().filter(|(_, runs)| goes_on(runs));
-    let unread: BTreeSet<_> = unread.map(|(workflow_id, _)| workflow_id.to_owned()).collect();
-    events.retain(|event| !matches!(event, Event::Final { workflow_id, .. } if unread.contains(workflow_id)));
-    check(&events)
+pub(crate) fn check_unfinished(events: &[Event]) -> Vec<String> {
+    let mut finals = finals(events);
+    finals.retain(|_, runs| runs.current().events.last().and_then(successor).is_none());
+    lines(events, &finals)
+}
+
+fn lines(events: &[Event], finals: &Finals<'_>) -> Vec<String> {
+    let of = |&(name, check): &(&'static str, Check)| {
+        check(events, finals).into_iter().map(move |violation| format!("{name} violated: {violation}"))
+    };
+    ALL.iter().flat_map(of).collect()
 }
 
 /// What violates each invariant, by its name.

@@ -43,6 +43,8 @@ pub(crate) fn one(case: &Case, quiet: bool, watch: Option<Watch>) -> ExitCode {
     name_panics();
     // The runtime of the simulation passes on whatever panics in a node.
     let verdict = catch_unwind(AssertUnwindSafe(|| simulate(case, &record)));
+    // An invariant that panics is no verdict on the server, and must not pass for a defect that was found.
+    drop(take_hook());
     let violations = match verdict {
         Ok(Ok(())) => {
             let mut violations = invariants::check(&record.events());
@@ -54,7 +56,7 @@ pub(crate) fn one(case: &Case, quiet: bool, watch: Option<Watch>) -> ExitCode {
         Ok(Err(reason)) => {
             // What was promised can be judged even when the run did not come to its end.
             let mut violations = vec![reason];
-            violations.extend(invariants::check_unfinished(record.events()));
+            violations.extend(invariants::check_unfinished(&record.events()));
             violations
         }
     };

@@ -67,8 +67,11 @@ mod tests {
 
     #[test]
     fn one_that_is_still_being_read_is_not_judged() {
-        let is_broken = |events| super::super::check_unfinished(events).iter().any(|line| line.starts_with("chains"));
-        assert!(!is_broken(vec![run("a", "", "b")]));
-        assert!(is_broken(vec![run("a", "", "b"), run("b", "x", "")]));
+        let is_broken =
+            |events: &[Event]| super::super::check_unfinished(events).iter().any(|line| line.starts_with("chains"));
+        // That one counts the events before it.
+        let list = Event::Glimpsed { pages: Vec::new(), since: 2 };
+        assert!(!is_broken(&[run("a", "", "b"), run("b", "a", "c"), list]));
+        assert!(is_broken(&[run("a", "", "b"), run("b", "x", "")]));
     }
 }
