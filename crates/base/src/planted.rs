@@ -36,6 +36,8 @@ defects! {
     AckBeforeQuorum,
     /// The log says that it has synced, and has not.
     SkipFsync,
+    /// The log says that it has synced, and only then does.
+    AckBeforeSync,
     /// An entry is applied whatever state it was evaluated on.
     ForgetFence,
     /// A leader of a new term goes on with what it evaluated in an old one.

@@ -31,7 +31,6 @@ use std::collections::BTreeMap;
 use temporalio_protos::temporal::api::history::v1::HistoryEvent;
 
 use crate::record::Event;
-use crate::users::chains::successor;
 
 type Check = fn(&[Event], &Finals<'_>) -> Vec<String>;
 
@@ -101,29 +100,17 @@ const ALL: &[(&str, Check)] = &[
     ("kept for retention", kept_for_retention::check),
 ];
 
-/// One line for each violation.
-pub(crate) fn check(events: &[Event]) -> Vec<String> {
-    lines(events, &finals(events))
-}
-
-/// The same for a run that has not come to its end. What a user had read of a chain until then is not all that is left of it.
-pub(crate) fn check_unfinished(events: &[Event]) -> Vec<String> {
-    let mut finals = finals(events);
-    finals.retain(|_, runs| runs.current().events.last().and_then(successor).is_none());
-    lines(events, &finals)
-}
-
-fn lines(events: &[Event], finals: &Finals<'_>) -> Vec<String> {
-    let of = |&(name, check): &(&'static str, Check)| {
-        check(events, finals).into_iter().map(move |violation| format!("{name} violated: {violation}"))
+/// One line for each violation. `finals` may be empty: then only what was said on the way is judged.
+pub(crate) fn check(events: &[Event], finals: &Finals<'_>) -> Vec<String> {
+    let lines = |(name, violations): (&'static str, Vec<String>)| {
+        violations.into_iter().map(move |violation| format!("{name} violated: {violation}"))
     };
-    ALL.iter().flat_map(of).collect()
+    verdicts(events, finals).into_iter().flat_map(lines).collect()
 }
 
 /// What violates each invariant, by its name.
-pub(crate) fn verdicts(events: &[Event]) -> Vec<(&'static str, Vec<String>)> {
-    let finals = finals(events);
-    ALL.iter().map(|(name, check)| (*name, check(events, &finals))).collect()
+pub(crate) fn verdicts(events: &[Event], finals: &Finals<'_>) -> Vec<(&'static str, Vec<String>)> {
+    ALL.iter().map(|(name, check)| (*name, check(events, finals))).collect()
 }
 
 pub(crate) fn finals(events: &[Event]) -> Finals<'_> {

@@ -18,6 +18,7 @@ const QUICK: &[Planted] = &[
     Planted::PurgeEarly,
     Planted::AckBeforeQuorum,
     Planted::SkipFsync,
+    Planted::AckBeforeSync,
     Planted::KeepOldCache,
     Planted::ForgetVote,
     Planted::TrustStaleLease,
@@ -50,21 +51,14 @@ const QUICK: &[Planted] = &[
     Planted::SkipEventsMeanwhile,
 ];
 /// Seeds that have found what the first ones do not: they are tried before the others.
-const HINTS: &[(Planted, u64)] = &[
-    (Planted::OneZone, 44),
-    (Planted::VoteTooSoon, 36),
-    (Planted::ListUnproved, 65),
-    (Planted::AckBeforeQuorum, 15),
-    (Planted::SkipFsync, 7),
-];
-/// Defects by which nothing wrong happens, but something never does.
-const STALLING: &[Planted] = &[Planted::PurgeEarly, Planted::ForgetTimers, Planted::ForgetTasks, Planted::DropErrand];
-/// The invariants that say so.
+const HINTS: &[(Planted, u64)] =
+    &[(Planted::OneZone, 44), (Planted::VoteTooSoon, 36), (Planted::ListUnproved, 65), (Planted::AckBeforeQuorum, 15)];
+/// The invariants which say that something never happens,
 const STANDSTILL: &[&str] = &["liveness", "time passes"];
-/// Defects by which what was acknowledged is lost. They do other harm, too, which does not show that a loss would be seen.
-const LOSING: &[Planted] = &[Planted::AckBeforeQuorum, Planted::SkipFsync, Planted::AnswerBeforeCommit];
-/// The invariants that say so.
+/// that what was acknowledged is lost,
 const LOSS: &[&str] = &["started once", "signals exactly once", "updates exactly once", "history immutable"];
+/// and that a node has noticed a loss, and does not serve without.
+const REFUSAL: &[&str] = &["a node starts again"];
 /// Seeds whose trace is compared with itself.
 const REPEATED_SEEDS: [u64; 3] = [1, 2, 3];
 
@@ -125,11 +119,19 @@ fn judged(planted: Planted, ran: &Ran) -> Option<Result<String, String>> {
     if !ran.is_good && ran.verdict().is_none() {
         return Some(Err(format!("NOT found: {:?} ended without a verdict:\n{}", ran.job, ran.text)));
     }
-    let is_harm = |line: &&str| {
-        let is_of = |invariants: &[&str]| invariants.iter().any(|name| line.starts_with(name));
-        if LOSING.contains(&planted) { is_of(LOSS) } else { is_of(STANDSTILL) == STALLING.contains(&planted) }
-    };
-    Some(Ok(format!("found with {:?}: {:.200}", ran.job, ran.violations().find(is_harm)?)))
+    let harm = ran.violations().find(|violation| is_harm_of(planted, violation))?;
+    Some(Ok(format!("found with {:?}: {harm:.200}", ran.job)))
+}
+
+fn is_harm_of(planted: Planted, violation: &str) -> bool {
+    let is_of = |invariants: &[&str]| invariants.iter().any(|name| violation.starts_with(name));
+    match planted {
+        Planted::ForgetTimers | Planted::ForgetTasks | Planted::DropErrand => is_of(STANDSTILL),
+        // They do other harm, too, which does not show that a loss would be seen.
+        Planted::AckBeforeQuorum | Planted::AnswerBeforeCommit => is_of(LOSS),
+        Planted::SkipFsync | Planted::PurgeEarly => is_of(REFUSAL),
+        _ => !is_of(STANDSTILL),
+    }
 }
 
 #[cfg(test)]
@@ -147,7 +149,7 @@ mod tests {
 
     #[test]
     fn a_run_that_only_dies_has_found_nothing() {
-        let failed = |text| failed(Planted::SkipFsync, text).unwrap();
+        let failed = |text| failed(Planted::AckBeforeQuorum, text).unwrap();
         assert!(failed("").is_err());
         assert!(failed("error: unexpected argument '--planted'").is_err());
         assert_eq!(failed("started once violated: twice").unwrap(), "found with Seed(1): started once violated: twice");
@@ -155,20 +157,21 @@ mod tests {
 
     #[test]
     fn a_defect_is_found_by_its_own_harm() {
-        let (stands, wrong, lost) =
-            ("liveness violated: 1\n", "chains whole violated: 2\n", "started once violated: 3\n");
+        let (stands, wrong) = ("liveness violated: 1\n", "chains whole violated: 2\n");
+        let (lost, refused) = ("started once violated: 3\n", "a node starts again violated: 4\n");
         let finds = |lines: &[&str]| {
-            let found = [Planted::ForgetTimers, Planted::SkipFsync, Planted::HandOutTwice];
+            let found = [Planted::ForgetTimers, Planted::HandOutTwice, Planted::AckBeforeQuorum, Planted::SkipFsync];
             found.map(|planted| failed(planted, &lines.concat()).and_then(|found| found.unwrap().pop()))
         };
-        assert_eq!(finds(&[stands]), [Some('1'), None, None]);
-        assert_eq!(finds(&[wrong]), [None, None, Some('2')]);
-        assert_eq!(finds(&[stands, wrong, lost]), [Some('1'), Some('3'), Some('2')]);
+        assert_eq!(finds(&[stands]), [Some('1'), None, None, None]);
+        assert_eq!(finds(&[wrong]), [None, Some('2'), None, None]);
+        assert_eq!(finds(&[refused]), [None, Some('4'), None, Some('4')]);
+        assert_eq!(finds(&[stands, wrong, lost, refused]), [Some('1'), Some('2'), Some('3'), Some('4')]);
     }
 
     #[test]
     fn losses_are_named_by_invariants_that_there_are() {
-        let all = crate::invariants::verdicts(&[]);
+        let all = crate::invariants::verdicts(&[], &crate::invariants::Finals::new());
         assert!(LOSS.iter().all(|wanted| all.iter().any(|(name, _)| name == wanted)));
     }
 }

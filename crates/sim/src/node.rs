@@ -123,7 +123,7 @@ fn check_failed_start(error: &anyhow::Error, machine: &Machine, index: usize, re
     } else if text.contains(Shortage::REASON) {
         machine.waits_for_reads.set(true);
     } else if !matches!(of_pair, Some(PairError::Wal(WalError::Io { .. }))) && !text.contains(MemoryDisk::FAILED_SYNC) {
-        return Err(text);
+        return Err(format!("a node starts again violated: {text}"));
     }
     Ok(())
 }

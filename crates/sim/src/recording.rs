@@ -66,7 +66,7 @@ pub(crate) fn judge(file: &Path, skew: Duration) -> ExitCode {
 fn verdict(timed: &[Timed], skew: Duration) -> Verdict {
     let events: Vec<_> = timed.iter().map(|timed| timed.event.clone()).collect();
     let finals = invariants::finals(&events);
-    let mut invariants = invariants::verdicts(&events);
+    let mut invariants = invariants::verdicts(&events, &finals);
     invariants.push(("nothing lost", lost::check(timed, &finals)));
     invariants.push(("reads never stale", stale::check(timed, &finals)));
     invariants.push(("timers never early by the tester's clock", early::check(timed, &finals, skew)));

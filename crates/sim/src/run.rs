@@ -1,8 +1,10 @@
 //! One run: build the cluster, let the troubles loose while the client works, heal, wait
 //! until everything is complete, and judge.
 
+use std::cell::Cell;
 use std::panic::{AssertUnwindSafe, catch_unwind, set_hook, take_hook};
 use std::process::ExitCode;
+use std::rc::Rc;
 use std::sync::Once;
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -11,10 +13,11 @@ use base::{Mishap, Planted, Reached};
 use crate::case::Case;
 use crate::clock::EPOCH;
 use crate::expiry::Expiry;
+use crate::invariants::Finals;
 use crate::machine::{Machine, Machines};
 use crate::nemesis::{self, CHAOS, Fault, LATENCY_MAX};
 use crate::node::Life;
-use crate::record::{Counts, Record, say};
+use crate::record::{Counts, Event, Record, say};
 use crate::watchdog::{self, Watch};
 use crate::{agree, archives, circles, expiry, invariants, users};
 
@@ -39,26 +42,18 @@ pub(crate) fn node_name(index: usize) -> String {
 }
 
 pub(crate) fn one(case: &Case, quiet: bool, watch: Option<Watch>) -> ExitCode {
-    let record = Record::default();
+    let (record, done) = (Record::default(), Rc::new(Cell::new(false)));
     name_panics();
     // The runtime of the simulation passes on whatever panics in a node.
-    let verdict = catch_unwind(AssertUnwindSafe(|| simulate(case, &record)));
+    let verdict = catch_unwind(AssertUnwindSafe(|| simulate(case, &record, &done)));
     // An invariant that panics is no verdict on the server, and must not pass for a defect that was found.
     drop(take_hook());
     let violations = match verdict {
         Ok(Ok(())) => {
-            let mut violations = invariants::check(&record.events());
-            violations.extend(hoarded());
-            violations.extend(circles::violation());
-            violations
+            promises(&record.events(), true).into_iter().chain(hoarded()).chain(circles::violation()).collect()
         }
+        Ok(Err(reason)) => [vec![reason], promises(&record.events(), done.get())].concat(),
         Err(_) => vec!["no panics violated: see above".to_owned()],
-        Ok(Err(reason)) => {
-            // What was promised can be judged even when the run did not come to its end.
-            let mut violations = vec![reason];
-            violations.extend(invariants::check_unfinished(&record.events()));
-            violations
-        }
     };
     drop(watch);
     if !quiet {
@@ -78,6 +73,11 @@ pub(crate) fn one(case: &Case, quiet: bool, watch: Option<Watch>) -> ExitCode {
     if violations.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
+/// Those that were broken. Until the users are done, what they have read of the workflows is not all that is left, and would pass for a loss.
+fn promises(events: &[Event], is_all_read: bool) -> Vec<String> {
+    invariants::check(events, &if is_all_read { invariants::finals(events) } else { Finals::new() })
+}
+
 /// Says the first panic as a verdict, and at once: a runtime that ends of it may abort the process.
 fn name_panics() {
     let (report, first) = (take_hook(), Once::new());
@@ -87,7 +87,7 @@ fn name_panics() {
     }));
 }
 
-fn simulate(case: &Case, record: &Record) -> Result<(), String> {
+fn simulate(case: &Case, record: &Record, done: &Rc<Cell<bool>>) -> Result<(), String> {
     let seed = case.seed;
     if !seed.is_multiple_of(4) {
         Mishap::let_loose(seed);
@@ -107,8 +107,7 @@ fn simulate(case: &Case, record: &Record) -> Result<(), String> {
         let life = Life { seed, index, moves: case.moves, machine, archives, record };
         sim.host(node_name(index), move || life.clone().live());
     }
-    let done = std::rc::Rc::new(std::cell::Cell::new(false));
-    sim.client("client", users::run(case.clone(), record.clone(), std::rc::Rc::clone(&done)));
+    sim.client("client", users::run(case.clone(), record.clone(), Rc::clone(done)));
 
     let mut strikes = nemesis::strikes(&case.troubles).into_iter().peekable();
     let mut compared_at = Duration::ZERO;
@@ -167,8 +166,30 @@ fn stay_out(machines: &Machines) -> Result<(), String> {
 
 pub(crate) fn step(sim: &mut turmoil::Sim<'_>) -> Result<(), String> {
     watchdog::note_step(sim.elapsed());
-    match sim.step() {
-        Ok(_) => Ok(()),
-        Err(error) => Err(format!("liveness violated: {error}")),
+    sim.step().map(drop).map_err(|error| {
+        // A node that ends for no good reason names what that violates.
+        let reason = error.to_string();
+        if reason.contains(" violated: ") { reason } else { format!("no errors violated: {reason}") }
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_run_is_not_lost_because_nobody_has_read_it_yet() {
+        let started = |run: &str| Event::StartAcknowledged {
+            workflow_id: "wf".into(),
+            request_id: "r".into(),
+            run_id: run.into(),
+        };
+        let is_lost = |events: &[Event], is_all_read| {
+            promises(events, is_all_read).iter().any(|line| line.starts_with("started once"))
+        };
+        let half_read =
+            [started("b"), Event::Final { workflow_id: "wf".into(), run_id: "a".into(), events: Vec::new() }];
+        assert!(is_lost(&half_read, true) && !is_lost(&half_read, false));
+        assert!(is_lost(&[started("a"), started("b")], false), "that was said on the way");
     }
 }

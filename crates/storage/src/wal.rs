@@ -277,15 +277,7 @@ impl Wal {
         let _guard = StopOnPanic(&self.shared);
         loop {
             let flow = match writer.next() {
-                Ok(Next::Batch(batch)) => {
-                    let mut result = writer.write();
-                    let latency = writer.sync_latency();
-                    if result.is_ok() && !latency.is_zero() {
-                        tokio::time::sleep(latency).await;
-                    }
-                    result = result.and_then(|()| writer.sync());
-                    writer.finish(result, batch)
-                }
+                Ok(Next::Batch(batch)) => writer.write_as_task(batch).await,
                 Ok(Next::Gap(until)) => {
                     tokio::time::sleep_until(until).await;
                     ControlFlow::Continue(())

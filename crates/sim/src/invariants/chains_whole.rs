@@ -64,14 +64,4 @@ mod tests {
         assert_eq!(violations_of(check, &[run("a", "", "b"), run("b", "x", "")]), 1, "another run's successor");
         assert_eq!(violations_of(check, &[run("a", "", "c"), run("b", "", "c"), run("c", "a", "")]), 2, "two chains");
     }
-
-    #[test]
-    fn one_that_is_still_being_read_is_not_judged() {
-        let is_broken =
-            |events: &[Event]| super::super::check_unfinished(events).iter().any(|line| line.starts_with("chains"));
-        // That one counts the events before it.
-        let list = Event::Glimpsed { pages: Vec::new(), since: 2 };
-        assert!(!is_broken(&[run("a", "", "b"), run("b", "a", "c"), list]));
-        assert!(is_broken(&[run("a", "", "b"), run("b", "x", "")]));
-    }
 }

@@ -212,11 +212,26 @@ impl Writer {
         if self.buffer.is_empty() || !self.config.sync || Planted::SkipFsync.is_on() {
             return Ok(());
         }
+        self.sync_head()
+    }
+
+    fn sync_head(&self) -> Result<(), WalError> {
         self.head.file.sync_data().map_err(|error| io_error("sync", &self.head.name, &error))
     }
 
-    pub(super) fn sync_latency(&self) -> Duration {
-        self.disk.simulated_sync_latency()
+    /// Writes, syncs and finishes, on a simulated disk: the time of the sync is waited for before it takes effect.
+    pub(super) async fn write_as_task(&mut self, batch: WriteBatch) -> ControlFlow<()> {
+        let (written, latency) = (self.write(), self.disk.simulated_sync_latency());
+        if Planted::AckBeforeSync.is_on() {
+            self.conclude(written, batch)?;
+            tokio::time::sleep(latency).await;
+            return self.sync_head().map(|()| self.tidy()).unwrap_or_else(|error| self.stop(error));
+        }
+        if written.is_ok() && !latency.is_zero() {
+            tokio::time::sleep(latency).await;
+        }
+        let result = written.and_then(|()| self.sync());
+        self.finish(result, batch)
     }
 
     /// The batch is durable: tells the groups, then the callers.
