@@ -104,12 +104,10 @@ fn value(row: u32) -> Vec<u8> {
 
 fn state_config() -> LsmConfig {
     let prefixes = PrefixExtractor { name: "fuzz", prefix_of: |key| key.get(..3), ..PrefixExtractor::NONE };
-    // Some of the files have an outline.
-    let outlined_bytes_min = 512;
     LsmConfig {
         memtable_bytes: 16 << 10,
         cache_bytes: 1 << 20,
-        outlined_bytes_min,
+        outlined_bytes_min: 512,
         has_thread: false,
         prefixes,
         ..LsmConfig::default()
@@ -127,6 +125,8 @@ fn written_state() -> &'static MemoryDisk {
             kv.write(batch).expect("it is in memory");
             kv.checkpoint().expect("it is in memory");
         }
+        let names = disk.list().expect("it is in memory");
+        assert!(names.iter().any(|name| name.ends_with(".outline")), "outlines are to be damaged, too: {names:?}");
         disk
     })
 }

@@ -69,9 +69,7 @@ pub(in crate::kv::lsm) fn write(
     caches: &Caches,
     extractor: PrefixExtractor,
 ) -> io::Result<()> {
-    if !caches.outlines(file.footer) || !file.summary.has_dates() {
-        return Ok(());
-    }
+    let Some(outline_summary) = file.summary.outliner().filter(|_| caches.outlines(file.footer)) else { return Ok(()) };
     let write = || {
         remove(disk, file.number)?;
         let mut out = Output::new(disk.open(&name(file.number), OpenMode::CreateNew)?);
@@ -82,7 +80,7 @@ pub(in crate::kv::lsm) fn write(
         let mut put = |bytes: &[u8]| outline.put(bytes);
         file.rows.outline(&mut put)?;
         file.ranges.outline(&mut put)?;
-        file.summary.outline(&mut put)?;
+        outline_summary(&mut put)?;
         outline.put_footer()?;
         out.finish().map(drop)
     };

@@ -78,21 +78,16 @@ impl Summary {
         Ok(Self { main, second, has_wide_ranges })
     }
 
-    /// Else it is of an older version or of another extractor, and all of it is in memory.
-    pub(super) fn has_dates(&self) -> bool {
-        matches!(self.second, Second::Undated { .. })
-    }
-
-    /// `has wide ranges u8 | marks dated ranges u8 | first date u64 | last date u64 | second filter | main filter`
-    ///
-    /// # Panics
-    /// Unless it [has dates](Self::has_dates).
-    pub(super) fn outline(&self, put: Put<'_>) -> io::Result<()> {
-        let Second::Undated { filter, dates, marks_dated_ranges } = &self.second else { panic!("it has no dates") };
-        put(&[self.has_wide_ranges, *marks_dated_ranges].map(u8::from))?;
-        put([*dates.start(), *dates.end()].map(u64::to_le_bytes).as_flattened())?;
-        filter.outline(put)?;
-        self.main.outline(put)
+    /// What writes its part of an outline: `has wide ranges u8 | marks dated ranges u8 | first date u64 | last date u64 | second filter | main filter`.
+    /// `None`: it is of an older version or of another extractor, and all of it is in memory.
+    pub(super) fn outliner(&self) -> Option<impl Fn(Put<'_>) -> io::Result<()>> {
+        let Second::Undated { filter, dates, marks_dated_ranges } = &self.second else { return None };
+        Some(move |put: Put<'_>| {
+            put(&[self.has_wide_ranges, *marks_dated_ranges].map(u8::from))?;
+            put([*dates.start(), *dates.end()].map(u64::to_le_bytes).as_flattened())?;
+            filter.outline(put)?;
+            self.main.outline(put)
+        })
     }
 
     pub(super) fn of_outline(home: Home<'_>, outline: &mut Section<'_>) -> io::Result<Self> {
