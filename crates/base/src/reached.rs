@@ -35,6 +35,8 @@ moments! {
     WriteTorn,
     /// A start has read the outline of a file instead of its index.
     OutlineRead,
+    /// A scan has passed over the deleted rows at the beginning of a timeline without reading them.
+    FrontUsed,
     /// What was stored is not what was written, and is refused.
     DecayFound,
     /// A node that had just started was asked for a vote, and gave none.

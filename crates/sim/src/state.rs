@@ -19,6 +19,7 @@ const CONFIG: LsmConfig = LsmConfig {
     fence_cache_bytes: 4 << 10,
     filter_bytes_max: 128,
     outlined_bytes_min: 1 << 10,
+    front_deletions_min: 1,
     has_thread: false,
     prefixes: history::PREFIXES,
     reserve: DiskReserve::Automatic,

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use crate::disk::RealDisk;
 use crate::space::DiskReserve;
 
-pub use lsm::{LsmConfig, LsmKv, PrefixExtractor};
+pub use lsm::{LsmConfig, LsmKv, PrefixExtractor, TimelineName};
 pub use memory::MemoryKv;
 pub use watched::WatchedKv;
 

@@ -6,7 +6,7 @@
 
 use base::Cell;
 use execution::workflow::RowKey;
-use storage::PrefixExtractor;
+use storage::{PrefixExtractor, TimelineName};
 
 use crate::run::{RunKey, WorkflowKey};
 
@@ -113,7 +113,13 @@ pub(crate) fn run_prefix(table: Table, run: &RunKey) -> Vec<u8> {
 
 /// For the store: rows that are read together. They are the state or the history of one run, all that a schedule or a
 /// batch job has, or what is to be done in one cell. A new leader looks for that in every cell, and old files have next to none.
-pub const PREFIXES: PrefixExtractor = PrefixExtractor { name: "executions-2", prefix_of, date_of, is_read_alone };
+pub const PREFIXES: PrefixExtractor =
+    PrefixExtractor { name: "executions-2", prefix_of, date_of, is_read_alone, is_timeline };
+
+/// The wake-ups of a cell in one lane, by their times.
+fn is_timeline(name: TimelineName) -> bool {
+    [Table::Timer, Table::Retention].into_iter().any(|table| split(&name, table).is_some())
+}
 
 /// Retention reads a CURRENT row for each run that it removes, and each read of wake-ups a few in every file. A run that is open will
 /// be read again, often from every file that has a row of it; most that are closed will not, and stay together for compression.

@@ -28,6 +28,7 @@ mod rows;
 mod section;
 mod survey;
 mod throttle;
+mod timelines;
 
 use std::io;
 use std::ops::Bound;
@@ -50,6 +51,8 @@ use self::memtable::Memtable;
 use self::merging::Merging;
 use self::prefix::Digest;
 pub use self::prefix::PrefixExtractor;
+pub use self::timelines::TimelineName;
+use self::timelines::Walk;
 use super::{Ahead, Batch, Depth, KeyRange, Kv, KvError, KvSnapshot, Op, Pairs, Scan, Urgency};
 use crate::disk::{Disk, DiskFile, OpenMode, blocking};
 use crate::space::DiskReserve;
@@ -66,8 +69,10 @@ pub struct LsmConfig {
     pub fence_cache_bytes: u64,
     /// A larger filter of a file is not held in memory. Files of like size are merged, so that few are just below this.
     pub filter_bytes_max: usize,
-    /// A file whose index has so much gets an outline, which a start reads instead.
+    /// A file whose index has so much gets an outline, which a start reads instead. Only that keeps its timelines.
     pub outlined_bytes_min: u64,
+    /// A merge whose part of a timeline begins with so many deletions looks for its front, which costs a block of some older files.
+    pub front_deletions_min: u32,
     /// Whether files are merged by a thread of the engine, or by who asks for a checkpoint.
     pub has_thread: bool,
     pub prefixes: PrefixExtractor,
@@ -85,8 +90,10 @@ impl Default for LsmConfig {
             fence_cache_bytes: 16 << 20,
             // Of about 300,000 small workflows: of flushes, and of their first merges.
             filter_bytes_max: 4 << 20,
-            // Twice that of such a first merge.
-            outlined_bytes_min: 8 << 20,
+            // Of some thousand workflows. They are in most cells, and only an outline tells a start where their wake-ups are.
+            outlined_bytes_min: 128 << 10,
+            // They have about a block.
+            front_deletions_min: 32,
             has_thread: true,
             prefixes: PrefixExtractor::NONE,
             reserve: DiskReserve::Automatic,
@@ -223,12 +230,18 @@ impl Kv for LsmKv {
             return;
         }
         let version = Arc::clone(&self.shared.read().version);
-        let (key, wanted) = match ahead {
-            Ahead::Row(key) => (key, Some(version.prefixes.digest(key))),
-            Ahead::From(key) => (key, version.prefixes.of_key(key)),
+        let (key, wanted, walk) = match ahead {
+            Ahead::Row(key) => (key, Some(version.prefixes.digest(key)), None),
+            Ahead::From(key) => (key, version.prefixes.of_key(key), Walk::from(key, version.prefixes)),
         };
         version.prefetch(wanted.as_slice());
-        self.shared.ahead.begin(key, wanted, &version.files);
+        match walk {
+            Some(walk) => {
+                let entries = walk.first_entries(&version.files);
+                self.shared.ahead.begin(wanted, entries.iter().map(|(file, entry)| (*file, key.max(entry))));
+            }
+            None => self.shared.ahead.begin(wanted, version.files.iter().map(|file| (file, key))),
+        }
     }
 
     fn make_room(&self) -> Result<bool, KvError> {
@@ -459,6 +472,9 @@ impl Version {
         let tables = newest.into_iter().chain(self.sealed.iter().map(|table| &**table)).map(Layer::Memory);
         let files = self.files_within(scan.depth).filter(|file| file.may_matter_to(prefix)).map(Layer::File);
         let mut layers = tables.chain(files).peekable();
+        if let (Depth::All, false, Some(walk)) = (scan.depth, scan.reverse, Walk::within(bounds, self.prefixes)) {
+            return walk.merge(layers, bounds, Way::Ascending, prefix);
+        }
         let mut merge = Merge::empty(if scan.reverse { Way::Descending } else { Way::Ascending }, prefix);
         // Who names a prefix with a date has seen it, and it is seldom gone. To read the filter of the only file that is left for it spares nothing.
         let is_expected = prefix.is_some_and(|prefix| prefix.date.is_some());
@@ -608,9 +624,15 @@ impl Shared {
                     if older.may_hold_between(start, end)? { writer.add_range(start, end) } else { Ok(()) }
                 })?;
             }
-            let file = writer.finish()?;
-            file.iter().try_for_each(|file| outline::write(&*self.disk, file, &self.caches, extractor))?;
-            Ok(file)
+            let Some(mut file) = writer.finish()? else { return Ok(None) };
+            if let Some(timelines) = file.timelines.as_mut().filter(|_| older.may_read) {
+                let all: Vec<_> =
+                    layers.iter().copied().chain(older.files.iter().map(|file| Layer::File(file))).collect();
+                timelines
+                    .find_fronts(self.config.front_deletions_min, &all, extractor, || look_up(file.facts.bytes))?;
+            }
+            outline::write(&*self.disk, &file, &self.caches, extractor)?;
+            Ok(Some(file))
         };
         let written: io::Result<_> = write();
         if !matches!(written, Ok(Some(_)))

@@ -17,6 +17,7 @@ pub(crate) const PREFIXES: PrefixExtractor = PrefixExtractor {
     },
     date_of: |key| key.last().filter(|byte| **byte % 3 != 0).map(|byte| (*byte).into()),
     is_read_alone: |key, _| key.last().is_some_and(|byte| byte % 8 == 0),
+    is_timeline: |name| name[2] != 2,
 };
 
 /// A store that can be closed and opened again.

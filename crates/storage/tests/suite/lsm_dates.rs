@@ -241,7 +241,7 @@ fn a_file_with_more_hashes_than_a_writer_holds_has_all_its_keys() {
     for kv in [kv, open(&disk, PREFIXES), open(&disk, PrefixExtractor::NONE)] {
         assert!((0..ROWS).step_by(10_007).all(|row| kv.get(&key(row)).unwrap().is_some()));
     }
-    assert_eq!(disk.list().unwrap().len(), 2, "the file and its manifest");
+    assert_eq!(disk.list().unwrap().len(), 3, "the file, its outline and the manifest");
 }
 
 /// Five files, each with the row of its number in the same prefix, and with more.

@@ -21,6 +21,7 @@ const CONFIG: LsmConfig = LsmConfig {
     filter_bytes_max: 0,
     // Some files have an outline.
     outlined_bytes_min: 130,
+    front_deletions_min: 1,
     has_thread: false,
     prefixes: PREFIXES,
     reserve: DiskReserve::Automatic,

@@ -11,6 +11,7 @@ const PREFIXES: PrefixExtractor = PrefixExtractor {
     prefix_of: |key| key.get(..4),
     date_of: |key| key.first_chunk().filter(|_| key.len() > 4).map(|run| u32::from_be_bytes(*run).into()),
     is_read_alone: |_, _| true,
+    is_timeline: |name| name[2] < 2,
 };
 const ROWS_OF_RUN: u8 = 8;
 const FEW: Range<u32> = 0..20;
@@ -132,13 +133,17 @@ fn one_that_is_damaged_or_cut_short_is_made_again() {
     let disk = filled(config(), FEW);
     let name = only(&disk, ".outline");
     let whole = bytes_of(&disk, &name);
+    // An index does not tell the timelines.
+    disk.remove(&name).unwrap();
+    drop(open(&disk, config()).unwrap());
+    let again = bytes_of(&disk, &name);
     for at in 0..whole.len() {
         let mut flipped = whole.clone();
         flipped[at] ^= 1 << (at % 8);
         for damaged in [&flipped, &whole[..at]] {
             replace(&disk, &name, damaged);
             assert!(found(&open(&disk, config()).unwrap(), FEW).unwrap().into_iter().eq(FEW), "at {at}");
-            assert!(bytes_of(&disk, &name) == whole, "at {at}");
+            assert!(bytes_of(&disk, &name) == again, "at {at}");
         }
     }
 }

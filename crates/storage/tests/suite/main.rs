@@ -16,6 +16,7 @@ mod lsm_large_rows;
 mod lsm_merges;
 mod lsm_outlines;
 mod lsm_prefixes;
+mod lsm_timelines;
 mod observed;
 mod pair;
 mod random;

@@ -1,7 +1,7 @@
 //! The wake-ups of one lane that are near. See `docs/rfd/0051-edges.md`.
 //!
 //! Each cell has its rows in the order of their times, and this is their merge: the cell with the earliest [edge](super::edges) is
-//! next, once that is within *reach*. A read costs a block of every file, so that the rows behind the near ones stay at the edge.
+//! next, once that is within *reach*. A read costs a block of each file that has rows of its time, so that the rows behind the near ones stay at the edge.
 //! Rows of batches that are not applied are remembered until a read can see them.
 
 #[cfg(test)]
@@ -108,7 +108,7 @@ impl Window {
                 let Some(cell) = self.unread.cell(kv, slice_end)? else { break };
                 let first = Edge::at(Timestamp::ZERO);
                 self.unread.ahead().for_each(|later| announce(later, &first));
-                let taken = self.read(kv, cell, key_of(lane, cell, &first), now)?;
+                let taken = self.read_first(kv, cell, now)?;
                 self.unread.leave(taken > 0 || self.edges.of(cell).at != Timestamp::MAX);
                 (rows, reads) = (rows + taken, reads + 1);
                 continue;
@@ -185,26 +185,49 @@ impl Window {
         row.map(|(_, at, run)| self.insert(at, run)).is_some()
     }
 
+    /// Of a cell of which nothing is known. Most have nothing near, and their first row is in one file where the next ones may be in all.
+    fn read_first(&mut self, kv: &dyn Kv, cell: Cell, now: Timestamp) -> Result<usize, TimerError> {
+        let start = timer::bound(cell, self.lane.at(Timestamp::ZERO));
+        let first = self.page(kv, cell, start, 1)?.pop_front();
+        match first {
+            Some((at, key)) if at <= self.reach => self.read(kv, cell, key.into(), now),
+            _ => {
+                self.edges.set(cell, Edge::at(first.map_or(Timestamp::MAX, |(at, _)| at)));
+                self.note_unapplied(cell);
+                Ok(0)
+            }
+        }
+    }
+
     /// From that key on. Says how many rows were near.
     fn read(&mut self, kv: &dyn Kv, cell: Cell, start: Vec<u8>, now: Timestamp) -> Result<usize, TimerError> {
-        let (lane, rows_max) = (self.lane, ROWS_PER_READ.min(self.entries_max.div_ceil(2)));
-        let page = kv.scan(&Scan::range(start, timer::bound(cell, lane.at(Timestamp::MAX)), rows_max + 1))?;
-        let time_of = |key| timer::fire_time(lane, key).ok_or(TimerError::Key);
-        let taken = match page.first().map_or(Ok(Timestamp::MAX), |(key, _)| time_of(key))? {
-            // As in most cells of a full store.
+        let rows_max = ROWS_PER_READ.min(self.entries_max.div_ceil(2));
+        let page = self.page(kv, cell, start, rows_max + 1)?;
+        let has_more = page.len() > rows_max;
+        let taken = match page.front().map_or(Timestamp::MAX, |(at, _)| *at) {
+            // Keys are not kept for what is far away.
             first if first > self.reach => {
                 self.edges.set(cell, Edge::at(first));
                 0
             }
-            _ => {
-                let rows = page.iter().map(|(key, _)| Ok((time_of(key)?, key[..].into())));
-                self.take(cell, rows.collect::<Result<_, TimerError>>()?, page.len() > rows_max, now)?
-            }
+            _ => self.take(cell, page, has_more, now)?,
         };
+        self.note_unapplied(cell);
+        Ok(taken)
+    }
+
+    fn page(&self, kv: &dyn Kv, cell: Cell, start: Vec<u8>, rows: usize) -> Result<VecDeque<Row>, TimerError> {
+        let page = kv.scan(&Scan::range(start, timer::bound(cell, self.lane.at(Timestamp::MAX)), rows))?;
+        page.iter()
+            .map(|(key, _)| Ok((timer::fire_time(self.lane, key).ok_or(TimerError::Key)?, key[..].into())))
+            .collect()
+    }
+
+    /// No read has seen those.
+    fn note_unapplied(&mut self, cell: Cell) {
         for (_, at, _) in self.unapplied.iter().filter(|(.., run)| run.workflow.cell == cell) {
             self.edges.note(cell, *at);
         }
-        Ok(taken)
     }
 
     /// Moves the edge behind those of its next rows that are near, and says how many. If the cell `has_more`, the last of them stays.

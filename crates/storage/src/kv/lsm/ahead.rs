@@ -12,29 +12,39 @@ use super::prefix::Digest;
 /// Between the two steps, as [`crate::Kv::read_ahead`] says.
 const CALLS: usize = 8;
 
-/// A key, and the files that wait for their second step. One that is open would keep its room.
-type Begun = (Box<[u8]>, Option<Digest>, Vec<Weak<SortedFile>>);
+/// The files that wait for their second step, each with its key. One that is open would keep its room.
+type Begun = (Option<Digest>, Vec<(Weak<SortedFile>, Box<[u8]>)>);
 
 /// What the last calls have left to do, the oldest first.
 #[derive(Default)]
-pub(super) struct ReadAhead(Mutex<VecDeque<Option<Begun>>>);
+pub(super) struct ReadAhead(Mutex<VecDeque<Begun>>);
 
 impl ReadAhead {
     /// `wanted` is the key itself, or the prefix of a scan from there.
-    pub(super) fn begin(&self, key: &[u8], wanted: Option<Digest>, files: &[Arc<SortedFile>]) {
+    pub(super) fn begin<'a>(
+        &self,
+        wanted: Option<Digest>,
+        places: impl Iterator<Item = (&'a Arc<SortedFile>, &'a [u8])>,
+    ) {
         let mut later = Vec::new();
-        for file in files.iter().filter(|file| file.may_matter_to(wanted)) {
-            if file.read_index_ahead(key, wanted) { later.push(Arc::downgrade(file)) } else { file.read_ahead(key) }
+        for (file, key) in places.filter(|(file, _)| file.may_matter_to(wanted)) {
+            if file.read_index_ahead(key, wanted) {
+                later.push((Arc::downgrade(file), key.into()))
+            } else {
+                file.read_ahead(key)
+            }
         }
         let due = {
             let mut calls = lock(&self.0);
-            calls.push_back((!later.is_empty()).then(|| (key.into(), wanted, later)));
-            if calls.len() > CALLS { calls.pop_front().flatten() } else { None }
+            calls.push_back((wanted, later));
+            if calls.len() > CALLS { calls.pop_front() } else { None }
         };
-        if let Some((key, wanted, files)) = due {
+        let (wanted, places) = due.unwrap_or_default();
+        for (file, key) in places {
             // Errors are left to the read.
-            let files = files.iter().filter_map(Weak::upgrade).filter(|file| file.matters_to(wanted).unwrap_or(false));
-            files.for_each(|file| file.read_ahead(&key));
+            if let Some(file) = file.upgrade().filter(|file| file.matters_to(wanted).unwrap_or(false)) {
+                file.read_ahead(&key);
+            }
         }
     }
 }

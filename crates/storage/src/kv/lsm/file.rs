@@ -3,7 +3,7 @@
 //! ```text
 //! blocks of rows ─▶ blocks of deleted ranges ─▶ second filter ─▶ index ─▶ footer
 //! ```
-//! The index has the [`Fences`] of rows and of ranges, and the main filter. The two filters are its [`Summary`]. A large file has an [`outline`] of these beside it.
+//! The index has the [`Fences`] of rows and of ranges, and the main filter. The two filters are its [`Summary`]. Any but a tiny file has an [`outline`] of these beside it.
 //!
 //! A *large row* is a block by itself, and its fence is its whole key: only who wants its value reads it. A gap of one byte
 //! before the block says so. Versions that do not know of that pass over it, and leave none in their own files.
@@ -35,9 +35,11 @@ use super::LsmConfig;
 use super::block::{self, Block};
 use super::fences::{Fence, Fences, FencesBuilder, LeafCache, leaf_cache};
 use super::filter::Home;
+use super::key::is_from;
 use super::layer::{Found, Span, Way};
 use super::prefix::{Digest, PrefixExtractor};
 use super::section::Section;
+use super::timelines::Timelines;
 use crate::disk::{Disk, DiskFile, OpenMode};
 use crate::kv::KeyRange;
 
@@ -99,6 +101,8 @@ pub(super) struct SortedFile {
     rows: Fences,
     ranges: Fences,
     pub(super) summary: Summary,
+    /// Known to its writer and to its outline, not to its index.
+    pub(super) timelines: Option<Timelines>,
 }
 
 pub(super) fn file_name(number: u64) -> String {
@@ -117,7 +121,7 @@ pub(super) fn remove(disk: &dyn Disk, number: u64) -> io::Result<()> {
 }
 
 impl SortedFile {
-    /// A large one gets an outline, if it has none that is of use.
+    /// Unless it is tiny it gets an outline, if it has none that is of use.
     pub(super) fn open(disk: &dyn Disk, number: u64, caches: &Caches, extractor: PrefixExtractor) -> io::Result<Self> {
         let (file, unreadable) =
             (disk.open(&file_name(number), OpenMode::Existing)?, named(number, "its index cannot be read"));
@@ -143,7 +147,17 @@ impl SortedFile {
         let ranges = FencesBuilder::new(number, &file, &caches.leaves, rows.blocks_end()).read(&mut index)?;
         let between = ranges.blocks_end()..footer.offset;
         let summary = Summary::read(caches.home(number, &file), extractor, between, (index, footer.crc))?;
-        Ok(Self { number, facts, footer, file, cache: Arc::clone(&caches.blocks), rows, ranges, summary })
+        Ok(Self {
+            number,
+            facts,
+            footer,
+            file,
+            cache: Arc::clone(&caches.blocks),
+            rows,
+            ranges,
+            summary,
+            timelines: None,
+        })
     }
 
     /// The offset behind the last block. No file is without any.
@@ -241,11 +255,17 @@ impl SortedFile {
     }
 
     pub(super) fn rows<'a>(&'a self, bounds: KeyRange<'a>, way: Way) -> io::Result<FileCursor<'a>> {
-        FileCursor::new(self, &self.rows, bounds, way)
+        FileCursor::new(self, &self.rows, bounds, way, if way == Way::Descending { bounds.1 } else { bounds.0 })
+    }
+
+    /// Ascending, and without those before `entry`.
+    pub(super) fn rows_from<'a>(&'a self, entry: &[u8], bounds: KeyRange<'a>, way: Way) -> io::Result<FileCursor<'a>> {
+        let start = if is_from(entry, bounds.0) { Bound::Included(entry) } else { bounds.0 };
+        FileCursor::new(self, &self.rows, bounds, way, start)
     }
 
     pub(super) fn ranges(&self) -> io::Result<FileCursor<'_>> {
-        FileCursor::new(self, &self.ranges, (Bound::Unbounded, Bound::Unbounded), Way::Bulk)
+        FileCursor::new(self, &self.ranges, (Bound::Unbounded, Bound::Unbounded), Way::Bulk, Bound::Unbounded)
     }
 
     fn block(&self, fence: &Fence, is_cached: bool) -> io::Result<Arc<Block>> {

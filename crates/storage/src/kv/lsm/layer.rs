@@ -1,11 +1,11 @@
 //! The store as layers, newest first: what a layer says of a key hides what older ones say.
 //! Reads and compactions are the same merge of them.
 
-use std::io;
 use std::ops::Bound;
+use std::{io, iter};
 
 use super::file::{FileCursor, LargeValue, SortedFile};
-use super::key::Row;
+use super::key::{Row, is_until};
 use super::memtable::Memtable;
 use super::prefix::Digest;
 use crate::kv::KeyRange;
@@ -151,6 +151,8 @@ pub(super) struct Merge<'a> {
     /// The heads that have a row left, the next one last. Rows of a run follow each other in one layer, so that a head
     /// most often stays where it is: one comparison, however many layers there are.
     order: Vec<usize>,
+    /// Heads whose files are not entered yet, the next one last.
+    later: Vec<Later<'a>>,
     way: Way,
     /// If all keys within its bounds have one.
     prefix: Option<Digest>,
@@ -162,6 +164,14 @@ struct Head<'a> {
     layer: Layer<'a>,
     cursor: Cursor<'a>,
     span: Option<Span>,
+}
+
+struct Later<'a> {
+    /// No row of it is wanted before this key.
+    entry: Vec<u8>,
+    at: usize,
+    file: &'a SortedFile,
+    bounds: KeyRange<'a>,
 }
 
 impl Head<'_> {
@@ -179,7 +189,7 @@ impl<'a> Merge<'a> {
     }
 
     pub(super) fn empty(way: Way, prefix: Option<Digest>) -> Self {
-        Self { heads: Vec::new(), order: Vec::new(), way, prefix, key: Vec::new(), at: None }
+        Self { heads: Vec::new(), order: Vec::new(), later: Vec::new(), way, prefix, key: Vec::new(), at: None }
     }
 
     /// Before the first [`Merge::advance`]: a layer that is older than the others.
@@ -190,6 +200,23 @@ impl<'a> Merge<'a> {
         Ok(())
     }
 
+    /// The same on the way up, for a file that is read only once the merge has come to its `entry`, if it has one.
+    /// Nor are its deleted ranges, unless it `has_ranges` within the bounds.
+    pub(super) fn add_later(
+        &mut self,
+        file: &'a SortedFile,
+        entry: Option<Vec<u8>>,
+        has_ranges: bool,
+        bounds: KeyRange<'a>,
+    ) {
+        let (at, span) = (self.heads.len(), (!has_ranges).then(Span::free));
+        self.heads.push(Head { layer: Layer::File(file), cursor: Cursor::memory(iter::empty()), span });
+        if let Some(entry) = entry.filter(|entry| is_until(entry, bounds.1)) {
+            let place = self.later.partition_point(|other| other.entry > entry);
+            self.later.insert(place, Later { entry, at, file, bounds });
+        }
+    }
+
     /// Before that, too: the first row of the layers so far, even if a deleted range hides it.
     pub(super) fn first(&self) -> Option<(&[u8], Value<'_>)> {
         self.heads[*self.order.last()?].cursor.row()
@@ -198,7 +225,7 @@ impl<'a> Merge<'a> {
     /// Goes to the next row; false when there is none.
     pub(super) fn advance(&mut self) -> io::Result<bool> {
         self.leave()?;
-        while let Some(at) = self.order.pop() {
+        while let Some(at) = self.next_head()? {
             self.key.clear();
             self.key.extend_from_slice(self.heads[at].key().unwrap_or_default());
             if !self.pass_hidden(at)? {
@@ -224,6 +251,18 @@ impl<'a> Merge<'a> {
             self.line_up(at);
         }
         Ok(())
+    }
+
+    /// Takes it out of the order, once all files are entered that may have something before its row, or with the same key.
+    fn next_head(&mut self) -> io::Result<Option<usize>> {
+        while let Some(Later { entry, at, file, bounds }) = self
+            .later
+            .pop_if(|later| self.order.last().is_none_or(|next| Some(&later.entry[..]) <= self.heads[*next].key()))
+        {
+            self.heads[at].cursor = Cursor::File(file.rows_from(&entry, bounds, self.way)?);
+            self.line_up(at);
+        }
+        Ok(self.order.pop())
     }
 
     /// Puts all layers behind the key.

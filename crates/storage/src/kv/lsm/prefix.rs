@@ -5,12 +5,13 @@ use std::ops::Bound;
 
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::timelines::TimelineName;
 use crate::kv::{KeyRange, behind_prefix};
 
 /// Tells which rows belong together, since when they are there, and which are read without any other.
 #[derive(Clone, Copy, Debug)]
 pub struct PrefixExtractor {
-    /// Files remember it, and their filters count only for the same. Other prefixes or dates need another name.
+    /// Files remember it, and their filters count only for the same. Other prefixes, dates or timelines need another name.
     pub name: &'static str,
     /// The beginning of a key, if it is of such rows. All bytes that begin so must have the same answer.
     pub prefix_of: fn(&[u8]) -> Option<&[u8]>,
@@ -20,6 +21,9 @@ pub struct PrefixExtractor {
     /// Whether the row with this key and value is often read when it is old, with no others than those of its prefix that follow.
     /// It gets a small block; no answer depends on that. A deletion has an empty value.
     pub is_read_alone: fn(&[u8], &[u8]) -> bool,
+    /// Whether the rows whose keys begin so are read and deleted in the order of the next eight bytes. Any gives right
+    /// answers; each such timeline takes 32 bytes of memory for each file that has some of it.
+    pub is_timeline: fn(TimelineName) -> bool,
 }
 
 /// What filters want to know of a key or a prefix.
@@ -32,7 +36,8 @@ pub(super) struct Digest {
 
 impl PrefixExtractor {
     /// No rows belong together, and none has a date.
-    pub const NONE: Self = Self { name: "", prefix_of: |_| None, date_of: |_| None, is_read_alone: |_, _| false };
+    pub const NONE: Self =
+        Self { name: "", prefix_of: |_| None, date_of: |_| None, is_read_alone: |_, _| false, is_timeline: |_| false };
 
     pub(super) fn digest(&self, key: &[u8]) -> Digest {
         Digest { hash: xxh3_64(key), date: (self.date_of)(key), is_prefix: false }
@@ -51,12 +56,16 @@ impl PrefixExtractor {
     pub(super) fn of_range(&self, (start, end): KeyRange<'_>) -> Option<Digest> {
         let (Bound::Included(start) | Bound::Excluded(start)) = start else { return None };
         let prefix = (self.prefix_of)(start)?;
-        let is_within = match end {
-            Bound::Included(end) => end.starts_with(prefix),
-            Bound::Excluded(end) => end.starts_with(prefix) || behind_prefix(prefix).as_deref() == Some(end),
-            Bound::Unbounded => false,
-        };
-        is_within.then(|| self.of_prefix(prefix))
+        ends_within(prefix, end).then(|| self.of_prefix(prefix))
+    }
+}
+
+/// Whether all keys from the prefix on and up to `end` have it.
+pub(super) fn ends_within(prefix: &[u8], end: Bound<&[u8]>) -> bool {
+    match end {
+        Bound::Included(end) => end.starts_with(prefix),
+        Bound::Excluded(end) => end.starts_with(prefix) || behind_prefix(prefix).as_deref() == Some(end),
+        Bound::Unbounded => false,
     }
 }
 

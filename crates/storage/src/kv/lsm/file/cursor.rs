@@ -8,6 +8,7 @@ use super::{LargeValue, SortedFile};
 use crate::kv::KeyRange;
 use crate::kv::lsm::block::Block;
 use crate::kv::lsm::fences::{Fence, Fences};
+use crate::kv::lsm::key::{is_from, is_until};
 use crate::kv::lsm::layer::{Span, Value, Way};
 
 pub(in crate::kv::lsm) struct FileCursor<'a> {
@@ -41,9 +42,16 @@ impl At {
 }
 
 impl<'a> FileCursor<'a> {
-    pub(super) fn new(file: &'a SortedFile, fences: &'a Fences, bounds: KeyRange<'a>, way: Way) -> io::Result<Self> {
+    /// At the first row on its way from `edge` on, which is within the bounds.
+    pub(super) fn new(
+        file: &'a SortedFile,
+        fences: &'a Fences,
+        bounds: KeyRange<'a>,
+        way: Way,
+        edge: Bound<&[u8]>,
+    ) -> io::Result<Self> {
         let mut cursor = Self { file, fences, bounds, way, at: At::End, fence: 0, row: 0, beyond: None };
-        cursor.seek(if way == Way::Descending { bounds.1 } else { bounds.0 })?;
+        cursor.seek(edge)?;
         Ok(cursor)
     }
 
@@ -144,21 +152,5 @@ impl<'a> FileCursor<'a> {
         };
         self.beyond = None;
         Ok(())
-    }
-}
-
-fn is_from(key: &[u8], start: Bound<&[u8]>) -> bool {
-    match start {
-        Bound::Included(start) => key >= start,
-        Bound::Excluded(start) => key > start,
-        Bound::Unbounded => true,
-    }
-}
-
-fn is_until(key: &[u8], end: Bound<&[u8]>) -> bool {
-    match end {
-        Bound::Included(end) => key <= end,
-        Bound::Excluded(end) => key < end,
-        Bound::Unbounded => true,
     }
 }

@@ -1,10 +1,11 @@
-//! What memory holds of a large file, kept in a small one beside it. A start reads that instead of the index, which has a thirtieth
+//! What memory holds of a file, kept in a small one beside it. A start reads that instead of the index, which has a thirtieth
 //! of a file of small rows. See `docs/rfd/0071-outlines.md`.
 //!
 //! ```text
-//! kind u64 | footer of its file | rows u64 | fences of rows | fences of ranges | summary | footer
+//! kind u64 | footer of its file | rows u64 | fences of rows | fences of ranges | summary | timelines | footer
 //! ```
-//! It is derived data: one that is missing, damaged or of another file is made again from the index. Older versions leave it alone.
+//! It is derived data: one that is missing, damaged or of another file is made again from the index, without its timelines.
+//! Older versions leave it alone.
 
 use std::io;
 use std::sync::Arc;
@@ -20,11 +21,12 @@ use crate::disk::{Disk, DiskFile, OpenMode};
 use crate::kv::lsm::fences::Fences;
 use crate::kv::lsm::prefix::PrefixExtractor;
 use crate::kv::lsm::section::{Section, ensure};
+use crate::kv::lsm::timelines::Timelines;
 use crate::kv::lsm::{is_busy, is_full};
 
 pub(in crate::kv::lsm) const SUFFIX: &str = ".outline";
 /// To be changed with anything that is in one, or with what that means: the fences of a leaf, the bytes of a page of a filter.
-const FORMAT: u32 = 1;
+const FORMAT: u32 = 2;
 
 fn name(number: u64) -> String {
     format!("{number:016x}{SUFFIX}")
@@ -51,12 +53,13 @@ pub(super) fn read(
         let mut fences = || Fences::of_outline(number, file, &caches.leaves, &mut outline);
         let (rows, ranges) = (fences()?, fences()?);
         let summary = Summary::of_outline(caches.home(number, file), &mut outline)?;
+        let timelines = Timelines::of_outline(&mut outline)?;
         outline.check(own.crc)?;
         rows.cache_first_leaves()?;
         ranges.cache_first_leaves()?;
         let (file, cache) = (Arc::clone(file), Arc::clone(&caches.blocks));
         Reached::OutlineRead.note();
-        io::Result::Ok(SortedFile { number, facts, footer, file, cache, rows, ranges, summary })
+        io::Result::Ok(SortedFile { number, facts, footer, file, cache, rows, ranges, summary, timelines })
     };
     // If it is the disk that fails, the index will say so.
     read().inspect_err(|error| tracing::info!(%error, file = name(number), "no outline, a whole index is read")).ok()
@@ -81,6 +84,7 @@ pub(in crate::kv::lsm) fn write(
         file.rows.outline(&mut put)?;
         file.ranges.outline(&mut put)?;
         outline_summary(&mut put)?;
+        Timelines::outline(file.timelines.as_ref(), &mut put)?;
         outline.put_footer()?;
         out.finish().map(drop)
     };

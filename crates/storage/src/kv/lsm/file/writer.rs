@@ -13,6 +13,7 @@ use crate::kv::lsm::block::{self, BLOCK_BYTES, SMALL_BLOCK_BYTES};
 use crate::kv::lsm::fences::{Fences, FencesBuilder, separator};
 use crate::kv::lsm::layer::Value;
 use crate::kv::lsm::prefix::{Digest, PrefixExtractor};
+use crate::kv::lsm::timelines::Timelines;
 
 /// Of a value. One that fills a block by itself gains next to nothing by being compressed with its neighbours.
 const LARGE_BYTES_MIN: usize = BLOCK_BYTES;
@@ -36,6 +37,7 @@ pub(in crate::kv::lsm) struct Writer<'a> {
     ranges: Option<Listed>,
     extractor: PrefixExtractor,
     summary: SummaryBuilder<'a>,
+    timelines: Timelines,
     facts: Facts,
 }
 
@@ -63,6 +65,7 @@ impl<'a> Writer<'a> {
             ranges: None,
             extractor,
             summary: SummaryBuilder::new(extractor, scratch),
+            timelines: Timelines::default(),
             facts: Facts::default(),
         })
     }
@@ -70,6 +73,7 @@ impl<'a> Writer<'a> {
     /// Keys ascend. A deletion hides what older files hold.
     pub(in crate::kv::lsm) fn add(&mut self, key: &[u8], digest: Digest, value: Value<'_>) -> io::Result<()> {
         self.summary.add_row(key, digest)?;
+        self.timelines.add_row(key, matches!(value, Value::Deleted), self.extractor);
         self.facts.rows += 1;
         let value = match value {
             Value::Deleted => None,
@@ -140,6 +144,7 @@ impl<'a> Writer<'a> {
             self.from = start.into();
         }
         self.summary.add_range(start, end)?;
+        self.timelines.add_range(start, end, self.extractor);
         block::push_row(&mut self.raw, start, Some(end));
         self.deletions += 1;
         if self.raw.len() >= BLOCK_BYTES { self.end_block() } else { Ok(()) }
@@ -152,7 +157,7 @@ impl<'a> Writer<'a> {
             return Ok(None);
         }
         let ranges = self.ranges.take().unwrap_or_else(|| Listed::new(self.number, &self.out, self.caches));
-        let Self { number, mut out, rows, summary, facts, caches, .. } = self;
+        let Self { number, mut out, rows, summary, timelines, facts, caches, .. } = self;
         let file = Arc::clone(&out.file);
         let home = caches.home(number, &file);
         let summary = summary.write_second(home, &mut out)?;
@@ -165,7 +170,17 @@ impl<'a> Writer<'a> {
         let summary = summary.write_main(home, &mut index)?;
         let footer = index.put_footer()?;
         let (facts, cache) = (Facts { bytes: out.offset(), ..facts }, Arc::clone(&caches.blocks));
-        Ok(Some(SortedFile { number, facts, footer, file: out.finish()?, cache, rows, ranges, summary }))
+        Ok(Some(SortedFile {
+            number,
+            facts,
+            footer,
+            file: out.finish()?,
+            cache,
+            rows,
+            ranges,
+            summary,
+            timelines: Some(timelines),
+        }))
     }
 
     fn end_block(&mut self) -> io::Result<()> {
