@@ -25,6 +25,7 @@ use std::pin::pin;
 use anyhow::{Result, bail, ensure};
 use clap::Parser;
 use futures_util::{StreamExt as _, stream};
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinSet;
 
 use crate::log::Log;
@@ -57,6 +58,12 @@ async fn main() -> Result<()> {
     // Of more, the fastest one would make no majority.
     ensure!(matches!(args.followers.len(), 0 | 2), "a leader has no followers or two, not {}", args.followers.len());
     let log = Log::create(&args.log)?;
+    // A build that counts for a profile writes it at an orderly end. In a task of its own, the signal costs the calls nothing.
+    let (mut term, mut tasks) = (signal(SignalKind::terminate())?, JoinSet::<()>::new());
+    tasks.spawn(async move {
+        term.recv().await;
+        std::process::exit(0)
+    });
     match args.follow {
         Some(peer_address) => follower::follow(args.address, peer_address, log).await,
         None => lead(args.address, &args.followers, log).await,

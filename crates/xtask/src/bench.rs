@@ -3,13 +3,13 @@
 use std::ffi::OsString;
 use std::fs;
 use std::io::Write as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context as _, Result};
 use clap::ValueEnum;
 
-use crate::{e2e, shell, version};
+use crate::{e2e, pgo, shell, version};
 
 /// The last commit of the days in which the goals were set.
 const ORIGIN: &str = "0610049";
@@ -22,6 +22,10 @@ pub(crate) enum Part {
     Origin,
     /// Beside the floor, which does the least that gets the same load done.
     Limits,
+    /// The same with a floor that is compiled as releases are, for a `--binary` of `dist --pgo --bolt`.
+    ReleaseLimits,
+    /// What the machine takes for long code that it runs once, as under moderate load. No server is involved.
+    LongCode,
     /// Where the time goes, under the loads of those two. Needs root.
     Profiles,
     /// All on one workflow, one task queue or one shard; and one long history.
@@ -44,6 +48,8 @@ pub(crate) enum Part {
     Memory,
     /// What a start reads of a large store that is not in the page cache.
     Starts,
+    /// What a new leader reads there to find its first wake-ups.
+    Fronts,
     /// A node that is older than its retention, and removes as many workflows as come.
     Steady,
     /// Removals and timers that come at a moderate rate, from a large store.
@@ -148,7 +154,8 @@ pub(crate) fn bench(parts: &[Part], pairs: u32, binary: Option<PathBuf>) -> Resu
     for part in parts {
         shell::say(&format!("\n== {part:?}, after {begun}"));
         writeln!(page, "\n## {part:?}")?;
-        let (script, argument) = prepare(*part)?;
+        install(*part)?;
+        let (script, argument) = prepare(*part, &binary)?;
         let needs_sdk = matches!(
             part,
             Part::Archives
@@ -163,33 +170,42 @@ pub(crate) fn bench(parts: &[Part], pairs: u32, binary: Option<PathBuf>) -> Resu
                 | Part::Weights
         );
         let mut python = Command::new(if needs_sdk { e2e::python_environment()? } else { "python3".into() });
-        python.arg(shell::root().join("e2e/python").join(script)).arg(&binary).arg(pairs.to_string()).args(argument);
+        let program = (!matches!(part, Part::LongCode)).then_some(&binary);
+        python.arg(shell::root().join("e2e/python").join(script)).args(program).arg(pairs.to_string()).args(argument);
         shell::run(python.current_dir(&charts).env("BENCH_TABLES", &tables))?;
     }
     shell::say(&format!("\nthe tables are in {}, and any charts beside them", tables.display()));
     Ok(())
 }
 
-/// Installs and builds what the part needs. Returns its script, and what that takes behind the program and the pairs.
-fn prepare(part: Part) -> Result<(&'static str, Option<OsString>)> {
-    if matches!(part, Part::Closed | Part::Closed64 | Part::Full | Part::Cold | Part::Floods | Part::WakeUps) {
-        shell::need("faketime", "--version", &["faketime"])?;
+/// Installs the programs that the part needs.
+fn install(part: Part) -> Result<()> {
+    let compiler = || shell::need("cc", "--version", &["gcc", "libc6-dev"]);
+    let faketime = || shell::need("faketime", "--version", &["faketime"]);
+    match part {
+        Part::Peers => shell::need("npm", "--version", &["npm"]),
+        Part::Profiles => shell::need("perf", "--version", &["linux-perf"]),
+        Part::Closed | Part::Closed64 | Part::Full | Part::Cold | Part::Fronts | Part::WakeUps => faketime(),
+        Part::Floods => faketime().and_then(|()| shell::need("curl", "--version", &["curl"])),
+        Part::Disks | Part::LongCode => compiler(),
+        Part::Networks => compiler().and_then(|()| shell::need("ip", "-Version", &["iproute2"])),
+        _ => Ok(()),
     }
+}
+
+/// Builds what the part needs. Returns its script, and what that takes behind the program and the pairs.
+fn prepare(part: Part, binary: &Path) -> Result<(&'static str, Option<OsString>)> {
     Ok(match part {
-        Part::Peers => {
-            shell::need("npm", "--version", &["npm"])?;
-            ("peers.py", None)
-        }
+        Part::Peers => ("peers.py", None),
         Part::Origin => ("goals.py", Some(version::of_commit(ORIGIN, false)?.into())),
         Part::Limits => {
             // With the server's package, so that the libraries are those that were built for it.
             shell::cargo(&["build", "--profile=shipped", "--package=server", "--package=floor", "--bin=floor"])?;
             ("goals.py", Some(shell::target().join("shipped/floor").into()))
         }
-        Part::Profiles => {
-            shell::need("perf", "--version", &["linux-perf"])?;
-            ("profiles.py", None)
-        }
+        Part::ReleaseLimits => ("goals.py", Some(pgo::floor(binary)?.into())),
+        Part::Profiles => ("profiles.py", None),
+        Part::LongCode => ("long_code.py", None),
         Part::Hot => ("hot_spots.py", None),
         Part::Shards => ("shards.py", None),
         Part::Polls => ("polls.py", None),
@@ -200,14 +216,12 @@ fn prepare(part: Part) -> Result<(&'static str, Option<OsString>)> {
         Part::Closed64 => ("aging.py", Some("closed64".into())),
         Part::Memory => ("memory.py", None),
         Part::Starts => ("starts.py", None),
+        Part::Fronts => ("fronts.py", None),
         Part::Steady => ("steady.py", None),
         Part::WakeUps => ("wake_ups.py", None),
         Part::Full => ("full.py", None),
         Part::Cold => ("cold.py", None),
-        Part::Floods => {
-            shell::need("curl", "--version", &["curl"])?;
-            ("floods.py", None)
-        }
+        Part::Floods => ("floods.py", None),
         Part::Outage => ("outage.py", None),
         Part::Backlog => ("aging.py", Some("backlog".into())),
         Part::Resumption => ("resumption.py", None),
@@ -230,15 +244,8 @@ fn prepare(part: Part) -> Result<(&'static str, Option<OsString>)> {
         Part::Neighbours => ("neighbours.py", None),
         Part::Ballast => ("ballast.py", None),
         Part::Merges => ("merges.py", None),
-        Part::Disks => {
-            shell::need("cc", "--version", &["gcc", "libc6-dev"])?;
-            ("disks.py", None)
-        }
-        Part::Networks => {
-            shell::need("cc", "--version", &["gcc", "libc6-dev"])?;
-            shell::need("ip", "-Version", &["iproute2"])?;
-            ("networks.py", None)
-        }
+        Part::Disks => ("disks.py", None),
+        Part::Networks => ("networks.py", None),
         Part::Open => ("aging.py", Some("open".into())),
     })
 }

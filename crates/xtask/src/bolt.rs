@@ -7,7 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 
 use crate::shell;
 
@@ -40,8 +40,8 @@ impl Bolt {
         if folder.exists() {
             fs::remove_dir_all(&folder)?;
         }
-        let [counting, counts, profile, ordered] =
-            ["counting", "counts", "profile", "perpetuo"].map(|name| folder.join(name));
+        let [counting, counts, profile] = ["counting", "counts", "profile"].map(|name| folder.join(name));
+        let ordered = folder.join(binary.file_name().context("a program has a name")?);
         fs::create_dir_all(&counts)?;
         let each = counts.join("of");
         shell::run(

@@ -1,5 +1,5 @@
 //! Programs compiled for what they do most (profile-guided optimization): the server of `cargo xtask dist --pgo`,
-//! and the simulator when it is to run for long.
+//! the floor that such a server is compared with, and the simulator when it is to run for long.
 //!
 //! ```text
 //! build that counts ─▶ its usual work ─▶ profile ─▶ build that knows the ways taken most
@@ -49,26 +49,34 @@ const COUNTING: [&str; 2] = ["-Cprofile-generate", "-Cllvm-args=-vp-counters-per
 const COUNTS: &str = "LLVM_PROFILE_FILE";
 
 #[derive(Clone, Copy)]
-enum Program {
+enum Program<'a> {
     Server,
+    /// With the server whose `bench` makes its load.
+    Floor(&'a Path),
     Simulator,
 }
 
 pub(crate) fn server(with_bolt: bool) -> Result<PathBuf> {
-    if !with_bolt {
-        return Program::Server.build(&[]);
-    }
-    // First, so that nobody compiles for long only to learn that it is missing.
-    let bolt = Bolt::find(&llvm_major()?)?;
-    let binary = Program::Server.build(&[bolt::KEEP_RELOCATIONS])?;
-    bolt.order(&binary, |counting, counts| Program::Server.train(counting, counts))
+    if with_bolt { Program::Server.build_ordered() } else { Program::Server.build(&[]) }
+}
+
+/// As the server of a release is built.
+pub(crate) fn floor(server: &Path) -> Result<PathBuf> {
+    Program::Floor(server).build_ordered()
 }
 
 pub(crate) fn simulator() -> Result<PathBuf> {
     Program::Simulator.build(&[])
 }
 
-impl Program {
+impl Program<'_> {
+    fn build_ordered(self) -> Result<PathBuf> {
+        // First, so that nobody compiles for long only to learn that it is missing.
+        let bolt = Bolt::find(&llvm_major()?)?;
+        let binary = self.build(&[bolt::KEEP_RELOCATIONS])?;
+        bolt.order(&binary, |counting, counts| self.train(counting, counts))
+    }
+
     fn build(self, last_flags: &[&str]) -> Result<PathBuf> {
         let target = about_compiler("host")?;
         let tool = tool(&target)?;
@@ -98,6 +106,8 @@ impl Program {
         build.arg(format!("--config=build.rustflags={flags:?}")).env("CARGO_TARGET_DIR", &folder);
         let (name, build) = match self {
             Self::Server => ("perpetuo", build.args(["--package", "server"])),
+            // With the server's package, so that the libraries have the same features.
+            Self::Floor(_) => ("floor", build.args(["--package=server", "--package=floor", "--bin=floor"])),
             // The variable opens `-Z` on the stable compiler, whose version is pinned.
             Self::Simulator => ("sim", build.args(["--package", "sim"]).args(ASSERTING).env("RUSTC_BOOTSTRAP", "1")),
         };
@@ -110,6 +120,10 @@ impl Program {
             Self::Server => CLUSTERS.into_iter().try_for_each(|[nodes, shards]| {
                 load(binary, counts, nodes, shards).with_context(|| format!("a cluster of {nodes} under load"))
             }),
+            Self::Floor(server) => {
+                let script = shell::root().join("e2e/python/floor_training.py");
+                shell::run(Command::new("python3").arg(script).arg(server).arg(binary).env(COUNTS, counts))
+            }
             Self::Simulator => shell::run(Command::new(binary).args(["--seeds", SEEDS]).env(COUNTS, counts)),
         }
     }
