@@ -30,10 +30,14 @@ use futures_util::StreamExt as _;
 use prost::Message;
 use prost_reflect::DescriptorPool;
 use server::assembly::{self, Data, Options};
+use temporalio_protos::temporal::api::common::v1::{WorkflowExecution, WorkflowType};
 use temporalio_protos::temporal::api::enums::v1::IndexedValueType;
 use temporalio_protos::temporal::api::operatorservice::v1::AddSearchAttributesRequest;
+use temporalio_protos::temporal::api::query::v1::WorkflowQuery;
+use temporalio_protos::temporal::api::taskqueue::v1::TaskQueue;
 use temporalio_protos::temporal::api::workflowservice::v1::{
-    GetClusterInfoRequest, GetClusterInfoResponse, RegisterNamespaceRequest,
+    GetClusterInfoRequest, GetClusterInfoResponse, QueryWorkflowRequest, RegisterNamespaceRequest,
+    StartWorkflowExecutionRequest,
 };
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -42,7 +46,7 @@ use crate::coverage::Coverage;
 use crate::golden::Answers;
 use crate::play::Target;
 use crate::print::Ignored;
-use crate::raw::Client;
+use crate::raw::{Client, path_of};
 use crate::script::Scenario;
 
 /// How many scenarios are under way at a time.
@@ -170,6 +174,46 @@ async fn our_lists_are_those_of_the_official_server() {
     assert!(problems.is_empty(), "{} queries: - official, + ours\n{}", problems.len(), problems.join("\n"));
 }
 
+/// Both sides end a call at its deadline. On a busy machine the server's word can be there before the caller looks at its clock.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_caller_that_looks_late_has_the_same_answer() {
+    const TIMEOUT: Duration = Duration::from_millis(200);
+    let stop = CancellationToken::new();
+    let client = Client::connect(&ours(&stop).await).await;
+    prepare(&client).await;
+    let (late, prompt) = (unanswered_query(&client, "late").await, unanswered_query(&client, "prompt").await);
+    let ask = async |query, timeout| {
+        let status = client.call(path_of("QueryWorkflow"), None, query, timeout).await.expect_err("nobody polls");
+        (status.code(), status.message().to_owned())
+    };
+    let mut late = std::pin::pin!(ask(late, TIMEOUT));
+    // Polled while it is sent, and then not until one that ends later has ended.
+    let _ = tokio::time::timeout(Duration::ZERO, &mut late).await;
+    let prompt = ask(prompt, 2 * TIMEOUT).await;
+    assert_eq!(prompt, (tonic::Code::Cancelled, "Timeout expired".to_owned()));
+    assert_eq!(late.await, prompt);
+    stop.cancel();
+}
+
+/// Of a new workflow that has no worker.
+async fn unanswered_query(client: &Client, workflow_id: &str) -> Bytes {
+    let start = StartWorkflowExecutionRequest {
+        namespace: "default".to_owned(),
+        workflow_id: workflow_id.to_owned(),
+        workflow_type: Some(WorkflowType { name: "T".to_owned() }),
+        task_queue: Some(TaskQueue { name: "q".to_owned(), ..Default::default() }),
+        ..Default::default()
+    };
+    try_call(client, "StartWorkflowExecution", &start).await.expect("started");
+    let query = QueryWorkflowRequest {
+        namespace: start.namespace,
+        execution: Some(WorkflowExecution { workflow_id: start.workflow_id, ..Default::default() }),
+        query: Some(WorkflowQuery { query_type: "Q".to_owned(), ..Default::default() }),
+        ..Default::default()
+    };
+    query.encode_to_vec().into()
+}
+
 fn answers_of(name: &(String, String), chosen: &[Scenario]) -> bool {
     chosen.iter().any(|scenario| scenario.area == name.0 && scenario.name == name.1)
 }
@@ -292,8 +336,7 @@ async fn prepare(client: &Client) -> bool {
 }
 
 async fn try_call(client: &Client, rpc: &str, request: &impl Message) -> Result<Bytes, tonic::Status> {
-    let method = api::METHODS.iter().find(|method| method.name == rpc).expect("an RPC");
-    client.call(method.path, None, request.encode_to_vec().into(), Duration::from_secs(10)).await
+    client.call(path_of(rpc), None, request.encode_to_vec().into(), Duration::from_secs(10)).await
 }
 
 async fn call<R: Message + Default>(client: &Client, rpc: &str, request: &impl Message) -> R {

@@ -15,7 +15,7 @@ use tonic::Status;
 
 use crate::coverage::Coverage;
 use crate::print::{Ignored, Printer};
-use crate::raw::Client;
+use crate::raw::{Client, path_of};
 use crate::script::{Action, Scenario, Step};
 use crate::values;
 
@@ -111,8 +111,7 @@ impl Play<'_> {
                 return;
             }
         };
-        let method = api::METHODS.iter().find(|method| method.name == rpc).expect("an RPC");
-        let (client, path) = (self.target.client.clone(), method.path);
+        let (client, path) = (self.target.client.clone(), path_of(rpc));
         let (name, timeout) = (step.client.clone(), step.within.unwrap_or(CALL_TIMEOUT));
         let call = async move { client.call(path, name.as_ref(), body, timeout).await };
         if step.background {
@@ -200,9 +199,9 @@ impl Play<'_> {
             Ok(body) => body,
             Err(missing) => panic!("{rpc} {request}: there is no {missing}"),
         };
-        let method = api::METHODS.iter().find(|method| method.name == rpc).expect("an RPC");
+        let path = path_of(rpc);
         while begun.elapsed() < UNTIL_TIMEOUT {
-            if let Ok(reply) = self.target.client.call(method.path, None, body.clone(), CALL_TIMEOUT).await {
+            if let Ok(reply) = self.target.client.call(path, None, body.clone(), CALL_TIMEOUT).await {
                 let (_, output) = self.messages(rpc);
                 let reply = DynamicMessage::decode(output, reply).expect("a reply").to_text_format();
                 if reply.replace(' ', "").contains(expected) {
@@ -220,9 +219,9 @@ impl Play<'_> {
         let kind = kinds.get_value_by_name(&format!("EVENT_TYPE_{event}")).unwrap_or_else(|| panic!("no {event}"));
         let request = format!("namespace:'default' execution{{workflow_id:'{workflow}'}}");
         let body = self.encode("GetWorkflowExecutionHistory", &request).expect("only the workflow");
-        let method = api::METHODS.iter().find(|method| method.name == "GetWorkflowExecutionHistory").expect("an RPC");
+        let path = path_of("GetWorkflowExecutionHistory");
         while begun.elapsed() < UNTIL_TIMEOUT {
-            if let Ok(reply) = self.target.client.call(method.path, None, body.clone(), CALL_TIMEOUT).await {
+            if let Ok(reply) = self.target.client.call(path, None, body.clone(), CALL_TIMEOUT).await {
                 let (_, output) = self.messages("GetWorkflowExecutionHistory");
                 let reply = DynamicMessage::decode(output, reply).expect("a reply");
                 if number_of(&reply, kind.number()) >= count {

@@ -4,9 +4,14 @@ use std::time::Duration;
 
 use api::Raw;
 use bytes::Bytes;
+use tokio::time::Instant;
 use tonic::metadata::MetadataValue;
 use tonic::transport::{Channel, Endpoint};
-use tonic::{Request, Status};
+use tonic::{Code, Request, Status, TimeoutExpired};
+
+pub(crate) fn path_of(rpc: &str) -> &'static str {
+    api::METHODS.iter().find(|method| method.name == rpc).unwrap_or_else(|| panic!("no RPC {rpc}")).path
+}
 
 #[derive(Clone, Debug)]
 pub(crate) struct Client {
@@ -35,6 +40,13 @@ impl Client {
             metadata.insert("client-name", MetadataValue::try_from(name).expect("a name"));
             metadata.insert("client-version", MetadataValue::try_from(version).expect("a version"));
         }
-        grpc.unary(request, path.parse().expect("a path"), Raw).await.map(tonic::Response::into_inner)
+        let deadline = Instant::now() + timeout;
+        match grpc.unary(request, path.parse().expect("a path"), Raw).await {
+            // By then our own clock says the same, and which of the two is heard first is chance. A server that gives up earlier shows.
+            Err(status) if status.code() == Code::DeadlineExceeded && Instant::now() >= deadline => {
+                Err(Status::cancelled(TimeoutExpired(()).to_string()))
+            }
+            reply => reply.map(tonic::Response::into_inner),
+        }
     }
 }
