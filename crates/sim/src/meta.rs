@@ -59,6 +59,8 @@ const STANDSTILL: &[&str] = &["liveness", "time passes"];
 const LOSS: &[&str] = &["started once", "signals exactly once", "updates exactly once", "history immutable"];
 /// and that a node has noticed a loss, and does not serve without.
 const REFUSAL: &[&str] = &["a node starts again"];
+/// A node or a user has ended of something, which may be anything.
+const ERRORS: &[&str] = &["no errors"];
 /// Seeds whose trace is compared with itself.
 const REPEATED_SEEDS: [u64; 3] = [1, 2, 3];
 
@@ -130,7 +132,7 @@ fn is_harm_of(planted: Planted, violation: &str) -> bool {
         // They do other harm, too, which does not show that a loss would be seen.
         Planted::AckBeforeQuorum | Planted::AnswerBeforeCommit => is_of(LOSS),
         Planted::SkipFsync | Planted::PurgeEarly => is_of(REFUSAL),
-        _ => !is_of(STANDSTILL),
+        _ => ![STANDSTILL, REFUSAL, ERRORS].into_iter().any(is_of),
     }
 }
 
@@ -165,7 +167,8 @@ mod tests {
         };
         assert_eq!(finds(&[stands]), [Some('1'), None, None, None]);
         assert_eq!(finds(&[wrong]), [None, Some('2'), None, None]);
-        assert_eq!(finds(&[refused]), [None, Some('4'), None, Some('4')]);
+        assert_eq!(finds(&[refused]), [None, None, None, Some('4')]);
+        assert_eq!(finds(&["no errors violated: 5\n"]), [None; 4]);
         assert_eq!(finds(&[stands, wrong, lost, refused]), [Some('1'), Some('2'), Some('3'), Some('4')]);
     }
 

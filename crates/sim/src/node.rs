@@ -112,8 +112,17 @@ impl Life {
     }
 }
 
-/// Only for what was done to its machine may a node not start.
-fn check_failed_start(error: &anyhow::Error, machine: &Machine, index: usize, record: &Record) -> Result<(), String> {
+/// Why a node did not start, although nothing was done to its machine that would excuse it.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct NotStarted(String);
+
+fn check_failed_start(
+    error: &anyhow::Error,
+    machine: &Machine,
+    index: usize,
+    record: &Record,
+) -> Result<(), NotStarted> {
     let (text, of_pair) = (format!("{error:#}"), error.downcast_ref());
     record.trace(&format!("{} cannot start: {text}", node_name(index)));
     if machine.has_decayed.get() && matches!(of_pair, Some(PairError::Wal(WalError::Corrupt { .. }))) {
@@ -123,7 +132,7 @@ fn check_failed_start(error: &anyhow::Error, machine: &Machine, index: usize, re
     } else if text.contains(Shortage::REASON) {
         machine.waits_for_reads.set(true);
     } else if !matches!(of_pair, Some(PairError::Wal(WalError::Io { .. }))) && !text.contains(MemoryDisk::FAILED_SYNC) {
-        return Err(format!("a node starts again violated: {text}"));
+        return Err(NotStarted(text));
     }
     Ok(())
 }

@@ -16,7 +16,7 @@ use crate::expiry::Expiry;
 use crate::invariants::Finals;
 use crate::machine::{Machine, Machines};
 use crate::nemesis::{self, CHAOS, Fault, LATENCY_MAX};
-use crate::node::Life;
+use crate::node::{Life, NotStarted};
 use crate::record::{Counts, Event, Record, say};
 use crate::watchdog::{self, Watch};
 use crate::{agree, archives, circles, expiry, invariants, users};
@@ -167,9 +167,8 @@ fn stay_out(machines: &Machines) -> Result<(), String> {
 pub(crate) fn step(sim: &mut turmoil::Sim<'_>) -> Result<(), String> {
     watchdog::note_step(sim.elapsed());
     sim.step().map(drop).map_err(|error| {
-        // A node that ends for no good reason names what that violates.
-        let reason = error.to_string();
-        if reason.contains(" violated: ") { reason } else { format!("no errors violated: {reason}") }
+        let invariant = if error.is::<NotStarted>() { "a node starts again" } else { "no errors" };
+        format!("{invariant} violated: {error}")
     })
 }
 
