@@ -29,6 +29,7 @@ mod section;
 mod survey;
 mod throttle;
 mod timelines;
+mod writing;
 
 use std::io;
 use std::ops::Bound;
@@ -43,9 +44,8 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use self::ahead::ReadAhead;
-use self::file::{Caches, SortedFile, Writer, file_name, number_of, outline};
-use self::garbage::{Hidden, Newer, Older};
-use self::layer::{Found, Layer, Merge, Value, Way, join_ranges};
+use self::file::{Caches, SortedFile, number_of};
+use self::layer::{Found, Layer, Merge, Value, Way};
 use self::manifest::Manifest;
 use self::memtable::Memtable;
 use self::merging::Merging;
@@ -54,7 +54,7 @@ pub use self::prefix::PrefixExtractor;
 pub use self::timelines::TimelineName;
 use self::timelines::Walk;
 use super::{Ahead, Batch, Depth, KeyRange, Kv, KvError, KvSnapshot, Op, Pairs, Scan, Urgency};
-use crate::disk::{Disk, DiskFile, OpenMode, blocking};
+use crate::disk::{Disk, blocking};
 use crate::space::DiskReserve;
 
 /// How the engine uses memory, threads and its disk.
@@ -103,8 +103,6 @@ impl Default for LsmConfig {
 
 /// Each snapshot may add one; more would make reads slow.
 const SEALED_MAX: usize = 16;
-/// Of rows, between two looks of a merge at what goes on around it.
-const LOOK_UP_BYTES: usize = 1 << 20;
 /// Between two looks at what is free, while there is no flush.
 const ROOM_INTERVAL: Duration = Duration::from_secs(1);
 /// Deletions of the active memtable that are copied at first, beside the rows that a page needs.
@@ -586,76 +584,6 @@ impl Shared {
                 Err(RecvTimeoutError::Disconnected) => return false,
             }
         }
-    }
-
-    /// Writes what the layers say, without their [`garbage`]. `look_up` is told now and then how many bytes are written, and its error ends the work.
-    fn write_file(
-        &self,
-        mut newer: Newer<'_>,
-        layers: &[Layer<'_>],
-        older: Older<'_>,
-        look_up: &mut dyn FnMut(u64) -> io::Result<()>,
-    ) -> io::Result<Option<Arc<SortedFile>>> {
-        let (number, scratch) = (self.next_number(), || self.scratch_file());
-        let extractor = self.config.prefixes;
-        let mut write = || {
-            let mut writer = Writer::create(&*self.disk, number, &self.caches, &scratch, extractor)?;
-            let mut merge = Merge::new(layers.iter().copied(), (Bound::Unbounded, Bound::Unbounded), Way::Bulk)?;
-            let mut bytes = 0;
-            while merge.advance()? {
-                let Some((key, value)) = merge.row() else { break };
-                bytes += key.len() + value.bytes();
-                if bytes >= LOOK_UP_BYTES {
-                    bytes = 0;
-                    look_up(writer.bytes())?;
-                }
-                let digest = extractor.digest(key);
-                if matches!(value, Value::Deleted) && !older.may_hold(digest)? {
-                    continue;
-                }
-                match newer.hide(key, digest)? {
-                    Hidden::No => writer.add(key, digest, value)?,
-                    Hidden::ByRow => {}
-                    Hidden::Within(span) => merge.pass(span)?,
-                }
-            }
-            if !older.files.is_empty() {
-                join_ranges(layers.iter().copied(), |start, end| {
-                    if older.may_hold_between(start, end)? { writer.add_range(start, end) } else { Ok(()) }
-                })?;
-            }
-            let Some(mut file) = writer.finish()? else { return Ok(None) };
-            if let Some(timelines) = file.timelines.as_mut().filter(|_| older.may_read) {
-                let all: Vec<_> =
-                    layers.iter().copied().chain(older.files.iter().map(|file| Layer::File(file))).collect();
-                timelines
-                    .find_fronts(self.config.front_deletions_min, &all, extractor, || look_up(file.facts.bytes))?;
-            }
-            outline::write(&*self.disk, &file, &self.caches, extractor)?;
-            Ok(Some(file))
-        };
-        let written: io::Result<_> = write();
-        if !matches!(written, Ok(Some(_)))
-            && let Err(error) = file::remove(&*self.disk, number)
-        {
-            // Removed at the next start.
-            tracing::warn!(%error, file = file_name(number), "an unfinished file of the state could not be removed");
-        }
-        Ok(written?.map(Arc::new))
-    }
-
-    fn next_number(&self) -> u64 {
-        let mut files = lock(&self.files);
-        files.last_number += 1;
-        files.last_number
-    }
-
-    /// It has a name only for a moment. After a crash that is one of an unfinished file, which any version removes.
-    fn scratch_file(&self) -> io::Result<Arc<dyn DiskFile>> {
-        let name = file_name(self.next_number());
-        let file = self.disk.open(&name, OpenMode::CreateNew)?;
-        self.disk.remove(&name)?;
-        Ok(file)
     }
 
     /// Changes the list of files, durably, and forgets the `flushed` oldest sealed memtables.

@@ -8,7 +8,8 @@ use std::sync::{Arc, MutexGuard};
 use super::garbage::{Newer, Older};
 use super::layer::Layer;
 use super::throttle::LEAD_MIN;
-use super::{LOOK_UP_BYTES, Shared, lock};
+use super::writing::LOOK_UP_BYTES;
+use super::{Shared, lock};
 
 impl Shared {
     /// Makes everything written so far a sorted file, durably.

@@ -39,7 +39,13 @@ pub(super) struct Timelines {
     parts: Vec<Part>,
     /// Some deleted range may reach into a timeline.
     has_ranges: bool,
-    /// What the key of the last row began with, while the file is written, unless that may have more to say.
+}
+
+/// Is shown the rows of a file, and then its ranges.
+#[derive(Default)]
+pub(super) struct TimelinesBuilder {
+    timelines: Timelines,
+    /// Further keys that begin so have nothing to say.
     known: Option<TimelineName>,
 }
 
@@ -64,7 +70,7 @@ fn key_at(timeline: TimelineName, position: Position) -> Vec<u8> {
     [&timeline, &position.to_be_bytes()[..len]].concat()
 }
 
-impl Timelines {
+impl TimelinesBuilder {
     /// Keys ascend.
     pub(super) fn add_row(&mut self, key: &[u8], is_deletion: bool, extractor: PrefixExtractor) {
         let Some(&timeline) = key.first_chunk().filter(|timeline| self.known != Some(**timeline)) else { return };
@@ -72,10 +78,11 @@ impl Timelines {
             self.known = Some(timeline);
             return;
         }
-        if self.parts.last().is_none_or(|part| part.timeline != timeline) {
-            self.parts.push(Part { timeline, deletions: 0, last_deletion: 0, first_value: Position::MAX, front: 0 });
+        let parts = &mut self.timelines.parts;
+        if parts.last().is_none_or(|part| part.timeline != timeline) {
+            parts.push(Part { timeline, deletions: 0, last_deletion: 0, first_value: Position::MAX, front: 0 });
         }
-        let part = self.parts.last_mut().expect("it was just made, if need be");
+        let part = parts.last_mut().expect("it was just made, if need be");
         if is_deletion {
             (part.deletions, part.last_deletion) = (part.deletions.saturating_add(1), position(key));
         } else {
@@ -85,9 +92,16 @@ impl Timelines {
 
     pub(super) fn add_range(&mut self, start: &[u8], end: &[u8], extractor: PrefixExtractor) {
         let shared = start.first_chunk().filter(|first| end.starts_with(*first));
-        self.has_ranges |= shared.is_none_or(|first| (extractor.is_timeline)(*first));
+        self.timelines.has_ranges |= shared.is_none_or(|first| (extractor.is_timeline)(*first));
     }
 
+    pub(super) fn finish(mut self) -> Timelines {
+        self.timelines.parts.shrink_to_fit();
+        self.timelines
+    }
+}
+
+impl Timelines {
     fn part(&self, timeline: TimelineName) -> Option<&Part> {
         self.parts.binary_search_by_key(&timeline, |part| part.timeline).ok().map(|at| &self.parts[at])
     }
@@ -118,7 +132,7 @@ impl Timelines {
     /// `0 u8` for a file that does not know them, or else `1 u8 | has ranges u8 | parts u32`, and of each
     /// `timeline | deletions u32 | last deletion u64 | first value u64 | front u64`.
     pub(super) fn outline(timelines: Option<&Self>, put: Put<'_>) -> io::Result<()> {
-        let Some(Self { parts, has_ranges, .. }) = timelines else { return put(&[0]) };
+        let Some(Self { parts, has_ranges }) = timelines else { return put(&[0]) };
         put(&[1, u8::from(*has_ranges)])?;
         put(&(parts.len() as u32).to_le_bytes())?;
         parts.iter().try_for_each(|part| {
@@ -143,7 +157,7 @@ impl Timelines {
                 front: outline.u64()?,
             })
         };
-        Ok(Some(Self { parts: (0..count).map(part).collect::<io::Result<_>>()?, has_ranges, known: None }))
+        Ok(Some(Self { parts: (0..count).map(part).collect::<io::Result<_>>()?, has_ranges }))
     }
 }
 

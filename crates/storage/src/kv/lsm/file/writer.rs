@@ -13,7 +13,7 @@ use crate::kv::lsm::block::{self, BLOCK_BYTES, SMALL_BLOCK_BYTES};
 use crate::kv::lsm::fences::{Fences, FencesBuilder, separator};
 use crate::kv::lsm::layer::Value;
 use crate::kv::lsm::prefix::{Digest, PrefixExtractor};
-use crate::kv::lsm::timelines::Timelines;
+use crate::kv::lsm::timelines::TimelinesBuilder;
 
 /// Of a value. One that fills a block by itself gains next to nothing by being compressed with its neighbours.
 const LARGE_BYTES_MIN: usize = BLOCK_BYTES;
@@ -37,7 +37,7 @@ pub(in crate::kv::lsm) struct Writer<'a> {
     ranges: Option<Listed>,
     extractor: PrefixExtractor,
     summary: SummaryBuilder<'a>,
-    timelines: Timelines,
+    timelines: TimelinesBuilder,
     facts: Facts,
 }
 
@@ -65,7 +65,7 @@ impl<'a> Writer<'a> {
             ranges: None,
             extractor,
             summary: SummaryBuilder::new(extractor, scratch),
-            timelines: Timelines::default(),
+            timelines: TimelinesBuilder::default(),
             facts: Facts::default(),
         })
     }
@@ -179,7 +179,7 @@ impl<'a> Writer<'a> {
             rows,
             ranges,
             summary,
-            timelines: Some(timelines),
+            timelines: Some(timelines.finish()),
         }))
     }
 
