@@ -37,6 +37,13 @@ fn remove_outlines(disk: &MemoryDisk) {
     disk.list().unwrap().iter().filter(|name| name.ends_with(".outline")).for_each(|name| disk.remove(name).unwrap());
 }
 
+/// What keeps the next file from being merged with later ones.
+fn add_ballast(kv: &LsmKv, random: &mut Random) {
+    let mut ballast = Batch::default();
+    ballast.put("ballast", random.bytes(1 << 20));
+    kv.write(ballast).unwrap();
+}
+
 /// One more file. Like that of a node, it has deleted ranges elsewhere.
 fn flush(kv: &LsmKv, put: Range<u64>, deleted: Range<u64>) {
     let mut batch = Batch::default();
@@ -105,6 +112,41 @@ fn files_whose_deletions_a_scan_has_left_behind_are_not_read_until_their_values_
     }
 }
 
+#[test]
+fn a_read_that_fails_in_the_search_for_a_front_ends_the_merge_and_leaves_nothing_of_it() {
+    const EACH: u64 = 10;
+    let before = MemoryDisk::new();
+    let kv = open(&before, config());
+    add_ballast(&kv, &mut Random::new(0));
+    flush(&kv, 0..2_000, 0..0);
+    (1..FILES).for_each(|file| flush(&kv, 0..0, EACH * (file - 1)..EACH * file));
+    drop(kv);
+    // The reads of one more flush and its merge, of which one may fail, and the files that there are then.
+    let merge = |config, failing: Option<u64>| {
+        let disk = before.copy();
+        let kv = open(&disk, config);
+        let reads = disk.reads();
+        failing.inspect(|number| disk.fail_read(reads + number));
+        flush(&kv, 0..0, EACH * (FILES - 1)..EACH * FILES);
+        let (reads, names) = (disk.reads() - reads, disk.list().unwrap());
+        for kv in [kv, open(&disk.copy(), config)] {
+            for timeline in TIMELINES {
+                assert_eq!(kv.scan(&Scan::prefix(timeline, 1)).unwrap()[0].0, key(timeline, EACH * FILES));
+            }
+        }
+        (reads, names.iter().filter(|name| name.ends_with(".sst")).count() as u64)
+    };
+    // All reads, and those of them that end the merge. The others only estimate garbage.
+    let [with, without] = [config(), LsmConfig { front_deletions_min: u32::MAX, ..config() }].map(|config| {
+        let (reads, files) = merge(config, None);
+        assert_eq!(files, 2);
+        let left: Vec<_> = (1..=reads).map(|number| merge(config, Some(number)).1).collect();
+        assert!(left.iter().all(|files| [2, FILES + 1].contains(files)), "{left:?}");
+        (reads, left.iter().filter(|files| **files > 2).count() as u64)
+    });
+    assert!(with.0 > without.0 && with.0 - without.0 == with.1 - without.1, "{with:?} for {without:?}");
+}
+
 /// Some are shorter than a position, and many share one.
 fn any_key(random: &mut Random, timeline: &[u8], time: u64) -> Vec<u8> {
     let mut key = [timeline, &(time << 8).to_be_bytes(), &[random.below(3) as u8]].concat();
@@ -148,10 +190,7 @@ fn scans_find_what_a_set_has_also_after_outlines_were_lost() {
         let (disk, mut random, mut model) = (MemoryDisk::new(), Random::new(seed), BTreeSet::new());
         let config = LsmConfig { front_deletions_min: 1 + (seed % 3) as u32, ..config() };
         let mut kv = open(&disk, config);
-        // What keeps old files from being merged with the new ones.
-        let mut ballast = Batch::default();
-        ballast.put("ballast", random.bytes(1 << 20));
-        kv.write(ballast).unwrap();
+        add_ballast(&kv, &mut random);
         for now in 0..150 {
             kv.write(any_batch(&mut random, &mut model, now)).unwrap();
             if random.below(4) > 0 {
