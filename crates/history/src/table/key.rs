@@ -121,7 +121,7 @@ fn is_timeline(name: TimelineName) -> bool {
     [Table::Timer, Table::Retention].into_iter().any(|table| split(&name, table).is_some())
 }
 
-/// Retention reads a CURRENT row for each run that it removes, and each read of wake-ups a few in every file. A run that is open will
+/// Retention reads a CURRENT row for each run that it removes, and each read of wake-ups a few in each file that it enters. A run that is open will
 /// be read again, often from every file that has a row of it; most that are closed will not, and stay together for compression.
 fn is_read_alone(key: &[u8], value: &[u8]) -> bool {
     if let Some(row) = row_of_state(key) {
