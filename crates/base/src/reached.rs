@@ -85,6 +85,8 @@ moments! {
     RequestInLine,
     /// A reader waited for room for its large answer.
     ReaderInLine,
+    /// A poll waited for room for its large task.
+    TaskInLine,
     /// A shard left requests that it had taken for a later turn.
     RequestsPutOff,
     /// A shard that was held got a demand for its tasks.

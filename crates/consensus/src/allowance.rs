@@ -7,10 +7,10 @@
 //! Other large things can have one on terms of their own.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use bytes::Bytes;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
@@ -25,6 +25,8 @@ const LAPSES_AFTER: Duration = Duration::from_secs(1);
 pub struct Allowance {
     terms: Terms,
     claims: Mutex<Claims>,
+    /// All was taken when they changed last. Some may have lapsed since.
+    was_short: AtomicBool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -67,7 +69,7 @@ impl Terms {
 impl Allowance {
     #[must_use]
     pub fn new(terms: Terms) -> Arc<Self> {
-        Arc::new(Self { terms, claims: Mutex::default() })
+        Arc::new(Self { terms, claims: Mutex::default(), was_short: AtomicBool::new(false) })
     }
 
     /// For what goes into the log.
@@ -92,8 +94,22 @@ impl Allowance {
         claims.last += 1;
         let number = claims.last;
         claims.line.insert(number, (bytes, grant));
-        claims.grant(self.terms);
+        self.grant(&mut claims);
         Some(Claim { of: Arc::clone(self), number, is_granted })
+    }
+
+    /// Whether a claim would have to wait. It takes no lock if not.
+    #[must_use]
+    pub fn is_short(&self) -> bool {
+        self.was_short.load(Ordering::Relaxed) && self.grant(&mut self.lock())
+    }
+
+    /// Says whether all is taken now.
+    fn grant(&self, claims: &mut Claims) -> bool {
+        claims.grant(self.terms);
+        let is_short = claims.granted_bytes >= self.terms.bytes_max.max(1);
+        self.was_short.store(is_short, Ordering::Relaxed);
+        is_short
     }
 
     fn lock(&self) -> MutexGuard<'_, Claims> {
@@ -131,12 +147,6 @@ impl Claim {
         *self.is_granted.borrow()
     }
 
-    /// The same bytes. The claim ends when nobody has any of them.
-    #[must_use]
-    pub fn holding(self, bytes: Bytes) -> Bytes {
-        Bytes::from_owner(Claimed { bytes, _claim: self })
-    }
-
     /// Resolves when it is granted, or dropped.
     pub fn decided(&self) -> impl Future<Output = ()> + use<> {
         let (allowance, mut is_granted) = (Arc::clone(&self.of), self.is_granted.clone());
@@ -145,20 +155,9 @@ impl Claim {
                 .await
                 .is_err()
             {
-                allowance.lock().grant(allowance.terms);
+                allowance.grant(&mut allowance.lock());
             }
         }
-    }
-}
-
-struct Claimed {
-    bytes: Bytes,
-    _claim: Claim,
-}
-
-impl AsRef<[u8]> for Claimed {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
     }
 }
 
@@ -166,7 +165,7 @@ impl Drop for Claim {
     fn drop(&mut self) {
         let mut claims = self.of.lock();
         claims.remove(self.number);
-        claims.grant(self.of.terms);
+        self.of.grant(&mut claims);
     }
 }
 
@@ -189,5 +188,8 @@ mod tests {
         assert_eq!((last.is_granted(), began.elapsed()), (true, LAPSES_AFTER));
         drop((first, next));
         assert!(!allowance.claim(4, || 1).unwrap().is_granted(), "nothing is given back twice");
+        assert!(allowance.is_short());
+        tokio::time::sleep(LAPSES_AFTER).await;
+        assert!(!allowance.is_short(), "although nobody has waited for that");
     }
 }

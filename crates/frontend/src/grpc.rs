@@ -185,7 +185,10 @@ pub(crate) fn head(encoding: Encoding) -> Response<()> {
 /// A message with its prefix, in two pieces; the second one may be empty.
 pub(crate) fn frame(message: Bytes, encoding: Encoding) -> Result<[Bytes; 2], Status> {
     let shorter = encoding.compresses(&message).then(|| gzip::shorten(&message)).flatten();
-    let (flag, message) = shorter.map_or((0, message), |shorter| (1, shorter));
+    let (flag, message) = match shorter {
+        Some(shorter) => (1, api::in_place_of(message, shorter)),
+        None => (0, message),
+    };
     let length = u32::try_from(message.len())
         .map_err(|_| Status::internal("grpc: the response is larger than a message can be"))?;
     let (copied, second) =

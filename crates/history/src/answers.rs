@@ -9,20 +9,19 @@
 
 use std::sync::Arc;
 
+use api::LARGE_ANSWER_BYTES_MIN;
+use bytes::Bytes;
 use consensus::{Allowance, Claim, Terms};
 
 use crate::shard::{Answer, Progress};
 
-/// Less is counted nowhere, so that the usual load never waits.
-pub(crate) const LARGE_BYTES_MIN: usize = 32 << 10;
-
-/// Of a node.
+/// Of a node, which has another for tasks: a worker that reads on must not wait behind those that have not begun.
 #[derive(Clone)]
 pub(crate) struct AnswerRoom(Arc<Allowance>);
 
 impl AnswerRoom {
     pub(crate) fn new(bytes_max: usize) -> Self {
-        Self(Allowance::new(Terms::of_answers(bytes_max, LARGE_BYTES_MIN)))
+        Self(Allowance::new(Terms::of_answers(bytes_max, LARGE_ANSWER_BYTES_MIN)))
     }
 
     pub(crate) fn is_large(&self, bytes: u64) -> bool {
@@ -32,6 +31,18 @@ impl AnswerRoom {
     /// `None` for a small one.
     pub(crate) fn claim(&self, bytes: usize) -> Option<Claim> {
         self.0.claim(bytes, || 1)
+    }
+
+    pub(crate) fn is_short(&self) -> bool {
+        self.0.is_short()
+    }
+
+    /// For what cannot wait any more. Those who come later wait for it.
+    pub(crate) fn counted(&self, answer: Bytes) -> Bytes {
+        match self.claim(answer.len()) {
+            Some(claim) => api::tied(answer, claim),
+            None => answer,
+        }
     }
 
     /// The answer, or what its reader has to wait for.
@@ -46,7 +57,7 @@ impl AnswerRoom {
 
 pub(crate) fn holding(mut answer: Answer, claim: Claim) -> Answer {
     match &mut answer {
-        Answer::Response(response) => response.body = claim.holding(std::mem::take(&mut response.body)),
+        Answer::Response(response) => response.body = api::tied(std::mem::take(&mut response.body), claim),
         Answer::Update(wait) if matches!(wait.now, Progress::Completed(_)) => wait.claim = Some(claim),
         _ => {}
     }

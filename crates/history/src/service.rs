@@ -14,7 +14,7 @@ use api::internal::{HistoryRequest, HistoryResponse};
 use async_trait::async_trait;
 use base::{Cell, CellRange, Clock, Entropy, Reached};
 use cluster::{HistoryService, Hosted, Namespaces, Place, Router, bind};
-use consensus::{Allowance, Group};
+use consensus::{Allowance, Claim, Group};
 use prost::Message as _;
 use storage::Kv;
 use tokio::sync::mpsc::error::TrySendError;
@@ -51,6 +51,7 @@ struct Common {
     gates: Arc<Gates>,
     limits: Arc<NamespaceLimits>,
     answers: AnswerRoom,
+    tasks: AnswerRoom,
     kv: Arc<dyn Kv>,
     router: Router,
     namespaces: Namespaces,
@@ -94,7 +95,7 @@ impl Service {
         config.validate()?;
         let (budget, gates) = (Budget::new(&config), Arc::new(Gates::new(&config)));
         let config = config.per_shard(hosted.shards_of_cluster());
-        let answers = AnswerRoom::new(config.answers_bytes_max);
+        let [answers, tasks] = [config.answers_bytes_max, config.answers_bytes_max.div_ceil(2)].map(AnswerRoom::new);
         let inner = Inner {
             shards: RwLock::default(),
             allowance: Allowance::of_log(config.allowance_bytes),
@@ -104,7 +105,7 @@ impl Service {
             namespaces: namespaces.clone(),
         };
         let limits = Arc::new(NamespaceLimits::new(config.limits.clone()));
-        let common = Common { config, budget, gates, limits, answers, kv, router, namespaces, clock, entropy };
+        let common = Common { config, budget, gates, limits, answers, tasks, kv, router, namespaces, clock, entropy };
         let (stop, handle) = (CancellationToken::new(), Handle { inner: Arc::new(inner) });
         let mut service = Self { hosted, common, new: Vec::new(), stop, handle };
         service.follow();
@@ -152,7 +153,7 @@ impl Service {
             if shards.iter().any(|known| known.group.is(&group)) {
                 continue;
             }
-            let Common { config, budget, gates, limits, answers, kv, router, namespaces, clock, entropy } =
+            let Common { config, budget, gates, limits, answers, tasks, kv, router, namespaces, clock, entropy } =
                 &self.common;
             let context = Context {
                 shard,
@@ -163,6 +164,7 @@ impl Service {
                 gates: Arc::clone(gates),
                 limits: Arc::clone(limits),
                 answers: answers.clone(),
+                tasks: tasks.clone(),
                 kv: Arc::clone(kv),
                 router: router.clone(),
                 namespaces: namespaces.clone(),
@@ -199,7 +201,10 @@ impl HistoryService for Handle {
                 Box::pin(self.update(request, deadline)).await
             }
             Some(read) if shard::waits_for_room(read) => self.read(&request, deadline).await.and_then(response),
-            _ => self.ask(request, Attempt::First, deadline).await.and_then(response),
+            _ => match self.ask(request, Attempt::First, deadline).await {
+                Ok(Answer::WaitToBegin(claim, request)) => Box::pin(self.begin_in_turn(claim, request, deadline)).await,
+                answer => answer.and_then(response),
+            },
         };
         if is_repeatable { answer.map_err(error::ask_the_next_leader) } else { answer }
     }
@@ -244,6 +249,19 @@ impl Handle {
             Ok(answers::holding(ask(Attempt::WithRoom).await?, claim))
         })
         .await
+    }
+
+    /// A quarter of the time is left for the rest: a task that begins at the last moment would reach nobody.
+    async fn begin_in_turn(
+        &self,
+        claim: Claim,
+        request: Box<HistoryRequest>,
+        deadline: Instant,
+    ) -> Result<HistoryResponse, Error> {
+        Reached::TaskInLine.note();
+        metrics::TASKS_IN_LINE.add([], 1);
+        within(deadline - deadline.saturating_duration_since(Instant::now()) / 4, claim.decided()).await?;
+        response(answers::holding(self.ask(request, Attempt::WithRoom, deadline).await?, claim))
     }
 
     async fn reset(&self, request: &HistoryRequest, deadline: Instant) -> Result<HistoryResponse, Error> {
@@ -316,6 +334,7 @@ fn response(answer: Answer) -> Result<HistoryResponse, Error> {
         Answer::Response(response) => Ok(response),
         Answer::WaitForEvents { .. }
         | Answer::WaitForRoom(_)
+        | Answer::WaitToBegin(..)
         | Answer::WaitForChain(_)
         | Answer::Update(_)
         | Answer::QueryBuffered { .. }

@@ -30,6 +30,7 @@ mod gates;
 mod history;
 mod input;
 mod kinds;
+mod large_tasks;
 mod leader;
 mod limits;
 mod linger;
@@ -94,6 +95,7 @@ pub(crate) struct Context {
     pub(crate) gates: Arc<Gates>,
     pub(crate) limits: Arc<NamespaceLimits>,
     pub(crate) answers: AnswerRoom,
+    pub(crate) tasks: AnswerRoom,
     pub(crate) kv: Arc<dyn Kv>,
     pub(crate) router: Router,
     pub(crate) namespaces: Namespaces,

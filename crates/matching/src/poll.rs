@@ -158,7 +158,7 @@ impl Handle {
             };
             if let Some(answer) = answer {
                 return Ok(match ticket.scaling(matched.saturating_sub(entered)) {
-                    Some(decision) => ticket.with_decision(&answer, decision),
+                    Some(decision) => ticket.with_decision(answer, decision),
                     None => answer,
                 });
             }
@@ -319,7 +319,7 @@ impl Ticket<'_> {
     }
 
     /// Protobuf messages merge when joined, so the decision is simply appended.
-    fn with_decision(&self, answer: &Bytes, poll_request_delta_suggestion: i32) -> Bytes {
+    fn with_decision(&self, answer: Bytes, poll_request_delta_suggestion: i32) -> Bytes {
         let decision = Some(PollerScalingDecision { poll_request_delta_suggestion });
         let tail = match self.ask {
             Poll::Workflow(_) => {
@@ -331,7 +331,8 @@ impl Ticket<'_> {
                     .encode_to_vec()
             }
         };
-        [answer.as_ref(), &tail].concat().into()
+        let joined = [answer.as_ref(), &tail].concat();
+        api::in_place_of(answer, joined.into())
     }
 }
 

@@ -169,7 +169,7 @@ impl Handle {
         let mut answer = Vec::with_capacity(query.task.len() + rest.encoded_len());
         answer.extend_from_slice(&query.task);
         rest.encode_raw(&mut answer);
-        Started::Answer(answer.into())
+        Started::Answer(api::in_place_of(rest, answer.into()))
     }
 
     async fn page(

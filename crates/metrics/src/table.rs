@@ -156,6 +156,8 @@ table! {
         SHARD_FAILOVER_SECONDS: Timer = "perpetuo_shard_failover_seconds" [] SECONDS;
         /// Starts of workflows that have waited for others, up to 64 ms, since commits queued and their workers lagged.
         SHARD_LINGERED_STARTS: Counter = "perpetuo_shard_lingered_starts" [];
+        /// Times that a task of 32 KiB or more has had to wait before it began, since others on their way to workers had half of `limits.in-flight-size`.
+        TASKS_IN_LINE: Counter = "perpetuo_shard_tasks_in_line" [];
     }
     "Storage" => {
         /// Calls of the store that keeps the state.

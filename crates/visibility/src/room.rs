@@ -38,6 +38,6 @@ impl Room {
 
     /// Only a large page keeps its claim.
     pub(crate) fn holding(&self, page: Bytes, claim: Claim) -> Bytes {
-        if (page.len() as u64) < self.large_bytes_min() { page } else { claim.holding(page) }
+        if (page.len() as u64) < self.large_bytes_min() { page } else { api::tied(page, claim) }
     }
 }

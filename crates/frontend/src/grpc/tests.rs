@@ -88,6 +88,17 @@ fn large_messages_are_not_copied() {
 }
 
 #[test]
+fn a_large_answer_is_counted_until_what_was_compressed_of_it_is_sent() {
+    let claim = std::sync::Arc::new(());
+    let numbers: String = (0..api::LARGE_ANSWER_BYTES_MIN).map(|number| number.to_string()).collect();
+    let message = api::tied(numbers.into(), std::sync::Arc::clone(&claim));
+    let pieces = frame(message, Encoding::Gzip).expect("fits");
+    assert_eq!((pieces[0][0], std::sync::Arc::strong_count(&claim)), (1, 2));
+    drop(pieces);
+    assert_eq!(std::sync::Arc::strong_count(&claim), 1);
+}
+
+#[test]
 fn only_large_answers_are_compressed() {
     for (bytes, flag) in [(0, 0), (COMPRESSED_BYTES_MIN - 1, 0), (COMPRESSED_BYTES_MIN, 1)] {
         let message = Bytes::from(vec![7; bytes]);

@@ -101,7 +101,7 @@ impl Handle {
                     let claim = self.room_for(&progress, claim, deadline).await?;
                     let body = encoded(&asked, run_id, start, progress);
                     let body = match claim {
-                        Some(claim) => claim.holding(body),
+                        Some(claim) => api::tied(body, claim),
                         None => body,
                     };
                     return Ok(HistoryResponse { body, ..HistoryResponse::default() });

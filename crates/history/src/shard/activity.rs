@@ -2,7 +2,7 @@
 
 use api::internal::{
     ActivityAddress, ActivityTaskToken, RecordActivityTaskHeartbeat, RespondActivityTaskCanceled,
-    RespondActivityTaskCompleted, RespondActivityTaskFailed, StartActivityTask, TaskKind,
+    RespondActivityTaskCompleted, RespondActivityTaskFailed, StartActivityTask, TaskKind, TaskRef,
 };
 use execution::workflow::{
     ActivityTarget, ActivityTaskStarted, CancelActivity, Command, CompleteActivity, FailActivity, Heartbeat, Reply,
@@ -19,20 +19,20 @@ use super::requests::Caller;
 use crate::error;
 use crate::run::RunKey;
 
+pub(super) fn start_of(request: StartActivityTask) -> Command {
+    let TaskRef { scheduled_event_id, stamp, .. } = request.task.unwrap_or_default();
+    let (request_id, poll) = (request.request_id, request.poll.unwrap_or_default().into());
+    let start = execution::workflow::StartActivityTask { scheduled_event_id, stamp, request_id, poll };
+    Command::StartActivityTask(Box::new(start))
+}
+
 impl Leader {
-    pub(super) fn start_activity_task(&mut self, request: StartActivityTask) -> Result<Answer, Fault> {
-        let StartActivityTask { task, request_id, poll, lag_millis } = request;
-        let (task, poll) = (task.unwrap_or_default(), poll.unwrap_or_default());
-        self.note_lag(&task, poll.task_queue.as_ref(), lag_millis);
-        let Some(run) = self.started_run(TaskKind::Activity, &task)? else { return Ok(Answer::task_gone()) };
-        let command = execution::workflow::StartActivityTask {
-            scheduled_event_id: task.scheduled_event_id,
-            stamp: task.stamp,
-            request_id,
-            poll: poll.into(),
-        };
+    pub(super) fn start_activity_task(&mut self, mut request: StartActivityTask) -> Result<Answer, Fault> {
+        let task = request.task.get_or_insert_default();
+        self.note_lag(task, request.poll.as_ref().and_then(|poll| poll.task_queue.as_ref()), request.lag_millis);
+        let Some(run) = self.started_run(TaskKind::Activity, task)? else { return Ok(Answer::task_gone()) };
         let mut draft = self.draft(&run)?;
-        let reply = self.step(&mut draft, Command::StartActivityTask(Box::new(command)))?;
+        let reply = self.step(&mut draft, start_of(request))?;
         self.record(draft);
         match reply {
             Reply::ActivityTaskStarted(started) => Ok(Answer::message(&self.activity_response(&run, *started))),

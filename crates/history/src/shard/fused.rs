@@ -20,7 +20,7 @@ impl Leader {
     /// Starts those of the draft's new activities for which a poller is waiting here.
     pub(super) fn fuse_activities(&mut self, draft: &mut Draft) -> Result<Vec<Delivery>, Fault> {
         let mut deliveries = Vec::new();
-        if !self.context.config.fused_dispatch {
+        if !self.context.config.fused_dispatch || self.may_lack_room(&draft.state) {
             return Ok(deliveries);
         }
         let mut left = Vec::with_capacity(draft.tasks.len());
@@ -53,7 +53,8 @@ impl Leader {
         let Reply::ActivityTaskStarted(started) = self.step(draft, Command::StartActivityTask(Box::new(start)))? else {
             return Ok(None);
         };
-        let response = Some(self.activity_response(&draft.run, *started).encode_to_vec().into());
+        let response = self.activity_response(&draft.run, *started).encode_to_vec();
+        let response = Some(self.context.tasks.counted(response.into()));
         let fused = FusedTask { task: dispatch::reference(&draft.run, task), request_id, response };
         Ok(Some(Delivery::new(draft.run.clone(), partition, deliver, fused)))
     }
@@ -79,6 +80,9 @@ impl Leader {
     }
 
     fn fuse_workflow_task(&mut self, run: &RunKey, reference: &WorkflowTaskRef, task: &Task) -> Result<bool, Fault> {
+        if self.context.tasks.is_short() && self.load(run)? && self.may_lack_room(self.state(run)) {
+            return Ok(false);
+        }
         let partition = QueueKey::of(run, task).partition();
         let Some(Reservation { poll: Poll::Workflow(poll), deliver }) = self.reserve(&partition) else {
             return Ok(false);
@@ -97,7 +101,7 @@ impl Leader {
         };
         self.record(draft);
         // It has started, whatever the store says now: without an answer the poller asks for it again.
-        let response = self.encode_workflow_task(run, *started).ok();
+        let response = self.encode_workflow_task(run, *started).ok().map(|task| self.context.tasks.counted(task));
         self.toll.add(response.as_ref().map_or(0, Bytes::len));
         let fused = FusedTask { task: dispatch::reference(run, task), request_id, response };
         self.building.after.deliveries.push(Delivery::new(run.clone(), partition, deliver, fused));

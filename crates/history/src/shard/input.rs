@@ -59,7 +59,7 @@ pub(crate) enum Attempt {
     First,
     /// A query has found no worker in the sticky queue: forget that.
     WithoutSticky,
-    /// A reader has waited for room, and has it.
+    /// A reader or a poll has waited for room, and has it.
     WithRoom,
 }
 
@@ -74,6 +74,8 @@ pub(crate) enum Answer {
     },
     /// The answer of a read is large, and too many others are under way.
     WaitForRoom(Claim),
+    /// The same for the task of a poll, which has not begun. This is its request.
+    WaitToBegin(Claim, Box<HistoryRequest>),
     /// A reset has many runs to read. It is asked for again once this is closed.
     WaitForChain(watch::Receiver<()>),
     /// The update is on its way.
@@ -146,7 +148,11 @@ impl Answer {
                 Progress::Completed(outcome) => outcome.encoded_len(),
                 Progress::Admitted | Progress::Accepted | Progress::Failed(_) | Progress::Lost => 0,
             },
-            Self::WaitForEvents { .. } | Self::WaitForRoom(_) | Self::WaitForChain(_) | Self::QueryBuffered { .. } => 0,
+            Self::WaitForEvents { .. }
+            | Self::WaitForRoom(_)
+            | Self::WaitToBegin(..)
+            | Self::WaitForChain(_)
+            | Self::QueryBuffered { .. } => 0,
         }
     }
 

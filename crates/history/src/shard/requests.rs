@@ -8,6 +8,7 @@ use base::Sight;
 use temporalio_protos::temporal::api::common::v1::WorkflowExecution;
 
 use super::input::{Answer, Ask, Attempt};
+use super::large_tasks::gives_task;
 use super::leader::{Fault, Leader};
 use crate::error;
 use crate::run::WorkflowKey;
@@ -64,6 +65,11 @@ pub(crate) fn waits_for_room(request: &Request) -> bool {
 impl Leader {
     pub(super) fn answer(&mut self, ask: Ask) -> Result<Answer, Fault> {
         let Ask { request, attempt, .. } = ask;
+        if let (Attempt::First, Some(asked)) = (attempt, &request.request)
+            && let Some(claim) = self.line_for_task(asked)?
+        {
+            return Ok(Answer::WaitToBegin(claim, request));
+        }
         let sight = request.sight();
         let HistoryRequest { namespace_id, namespace, request, can_bind, .. } = *request;
         let caller = Caller { namespace_id, namespace, sight, can_bind };
@@ -72,7 +78,16 @@ impl Leader {
             self.check_namespace(&caller)?;
         }
         let may_wait = waits_for_room(&request);
-        let answer = match request {
+        let is_counted = attempt == Attempt::First && gives_task(&request);
+        let mut answer = self.answer_of_kind(caller, request, attempt)?;
+        if is_counted && let Answer::Response(response) = &mut answer {
+            response.body = self.context.tasks.counted(std::mem::take(&mut response.body));
+        }
+        Ok(if may_wait { self.in_room(answer, attempt) } else { answer })
+    }
+
+    fn answer_of_kind(&mut self, caller: Caller, request: Request, attempt: Attempt) -> Result<Answer, Fault> {
+        match request {
             Request::Start(request) => self.start(&caller, *request),
             Request::SignalWithStart(request) => self.signal_with_start(&caller, *request),
             Request::Signal(request) => self.signal(&caller, request),
@@ -126,8 +141,7 @@ impl Leader {
             Request::DescribeBatch(request) => self.describe_batch(&caller, &request),
             Request::ResetTo(request) => self.reset_to(&caller, request),
             Request::IsReclaimed(_) => self.is_reclaimed(&caller),
-        };
-        if may_wait { answer.map(|read| self.in_room(read, attempt)) } else { answer }
+        }
     }
 
     fn in_room(&mut self, read: Answer, attempt: Attempt) -> Answer {

@@ -3,8 +3,9 @@
 //!
 //! So a shard that has moved so much stands still until it has passed a turnstile of the node. See `docs/rfd/0038-large-rows.md`.
 
+use api::LARGE_ANSWER_BYTES_MIN;
+
 use crate::Config;
-use crate::answers::LARGE_BYTES_MIN;
 
 /// What a shard has read or answered in large pieces since it last passed the turnstile.
 pub(super) struct Toll {
@@ -23,7 +24,7 @@ impl Toll {
     }
 
     pub(super) fn add(&mut self, bytes: usize) {
-        if bytes >= LARGE_BYTES_MIN.min(self.bytes_max) {
+        if bytes >= LARGE_ANSWER_BYTES_MIN.min(self.bytes_max) {
             self.bytes += bytes;
         }
     }
@@ -52,11 +53,11 @@ mod tests {
 
     #[test]
     fn only_large_pieces_add_up() {
-        let mut toll = Toll::new(&Config { toll_bytes: 2 * LARGE_BYTES_MIN, ..Config::default() });
-        (0..100).for_each(|_| toll.add(LARGE_BYTES_MIN - 1));
-        toll.add(LARGE_BYTES_MIN);
+        let mut toll = Toll::new(&Config { toll_bytes: 2 * LARGE_ANSWER_BYTES_MIN, ..Config::default() });
+        (0..100).for_each(|_| toll.add(LARGE_ANSWER_BYTES_MIN - 1));
+        toll.add(LARGE_ANSWER_BYTES_MIN);
         assert!(!toll.is_due());
-        toll.add(LARGE_BYTES_MIN);
+        toll.add(LARGE_ANSWER_BYTES_MIN);
         assert!(toll.is_due() && !toll.has_filled(toll.begin_piece()));
     }
 }

@@ -27,19 +27,12 @@ use crate::wire;
 
 impl Leader {
     /// A worker takes the task. Soft: nothing is written until it answers or is too late.
-    pub(super) fn start_workflow_task(&mut self, request: StartWorkflowTask) -> Result<Answer, Fault> {
-        let StartWorkflowTask { task, request_id, poll, lag_millis } = request;
-        let (task, poll) = (task.unwrap_or_default(), poll.unwrap_or_default());
-        self.note_lag(&task, poll.task_queue.as_ref(), lag_millis);
-        let Some(run) = self.started_run(TaskKind::Workflow, &task)? else { return Ok(Answer::task_gone()) };
-        let command = execution::workflow::StartWorkflowTask {
-            scheduled_event_id: task.scheduled_event_id,
-            stamp: task.stamp,
-            request_id,
-            poll: poll.into(),
-        };
+    pub(super) fn start_workflow_task(&mut self, mut request: StartWorkflowTask) -> Result<Answer, Fault> {
+        let task = request.task.get_or_insert_default();
+        self.note_lag(task, request.poll.as_ref().and_then(|poll| poll.task_queue.as_ref()), request.lag_millis);
+        let Some(run) = self.started_run(TaskKind::Workflow, task)? else { return Ok(Answer::task_gone()) };
         let mut draft = self.draft(&run)?;
-        let reply = self.step(&mut draft, Command::StartWorkflowTask(Box::new(command)))?;
+        let reply = self.step(&mut draft, start_of(request))?;
         self.record(draft);
         match reply {
             Reply::WorkflowTaskStarted(started) => Ok(Answer::body(self.encode_workflow_task(&run, *started)?)),
@@ -219,6 +212,13 @@ impl Leader {
     }
 }
 
-fn run_of(task: &TaskRef) -> RunKey {
+pub(super) fn start_of(request: StartWorkflowTask) -> Command {
+    let TaskRef { scheduled_event_id, stamp, .. } = request.task.unwrap_or_default();
+    let (request_id, poll) = (request.request_id, request.poll.unwrap_or_default().into());
+    let start = execution::workflow::StartWorkflowTask { scheduled_event_id, stamp, request_id, poll };
+    Command::StartWorkflowTask(Box::new(start))
+}
+
+pub(super) fn run_of(task: &TaskRef) -> RunKey {
     WorkflowKey::new(&task.namespace_id, &task.workflow_id).run(&task.run_id)
 }

@@ -31,7 +31,7 @@ pub(crate) const QUEUE: &str = "queue";
 
 #[derive(Clone)]
 pub(crate) struct Client {
-    router: Router,
+    pub(crate) router: Router,
     matching: Arc<FakeMatching>,
     pub(crate) namespace_id: String,
     entropy: Arc<dyn Entropy>,

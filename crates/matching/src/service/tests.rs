@@ -37,6 +37,8 @@ use crate::parting::OVERTAKES;
 /// What a shard says to one attempt.
 enum Script {
     Start,
+    /// The same, with this answer.
+    Give(Bytes),
     Gone,
     Fail(Error),
     /// Waits for `Shards::release` before it starts the task.
@@ -92,6 +94,7 @@ impl Upstream for Shards {
                 self.log.lock().unwrap().push(format!("page {}", execution.run_id));
                 return match self.scripts.lock().unwrap().get_mut(&execution.run_id).and_then(VecDeque::pop_front) {
                     Some(Script::Fail(error)) => Err(error),
+                    Some(Script::Give(body)) => Ok(HistoryResponse { body, ..Default::default() }),
                     _ => Ok(HistoryResponse { body: queries::page().encode_to_vec().into(), ..Default::default() }),
                 };
             }
@@ -102,6 +105,7 @@ impl Upstream for Shards {
         let script = self.scripts.lock().unwrap().get_mut(&task.run_id).and_then(VecDeque::pop_front);
         match script.unwrap_or(Script::Start) {
             Script::Start => {}
+            Script::Give(body) => return Ok(HistoryResponse { body, ..Default::default() }),
             Script::Gone => return Ok(HistoryResponse { task_gone: true, ..Default::default() }),
             Script::Fail(error) => return Err(error),
             Script::Hold => self.release.notified().await,

@@ -27,9 +27,9 @@ pub(super) fn page() -> GetWorkflowExecutionHistoryResponse {
     }
 }
 
-/// Of the run `r`, whose shard fails once.
-fn without_history(bed: &Bed, error: Error) -> Request {
-    bed.shards.scripts.lock().unwrap().insert("r".into(), [Script::Fail(error)].into());
+/// Of the run `r`, whose shard says that at first.
+fn without_history(bed: &Bed, first: Script) -> Request {
+    bed.shards.scripts.lock().unwrap().insert("r".into(), [first].into());
     let Request::DispatchQuery(query) = query() else { unreachable!("it is made as one") };
     let execution = Some(WorkflowExecution { workflow_id: "w".into(), run_id: "r".into() });
     let first_page = Some(Box::new(GetWorkflowExecutionHistoryRequest { execution, ..Default::default() }));
@@ -39,7 +39,8 @@ fn without_history(bed: &Bed, error: Error) -> Request {
 #[tokio::test(start_paused = true)]
 async fn its_history_is_read_when_a_worker_is_there_and_again_after_a_mishap() {
     with_service(|bed| async move {
-        let mut asked = pin!(bed.call(key(WF, false), without_history(&bed, Error::NotLeader { hint: None })));
+        let mut asked =
+            pin!(bed.call(key(WF, false), without_history(&bed, Script::Fail(Error::NotLeader { hint: None }))));
         assert!(futures_util::poll!(&mut asked).is_pending());
         settle().await;
         assert!(bed.shards.log.lock().unwrap().is_empty());
@@ -56,7 +57,7 @@ async fn its_history_is_read_when_a_worker_is_there_and_again_after_a_mishap() {
 async fn who_asked_is_told_if_the_history_is_gone_and_the_worker_polls_on() {
     with_service(|bed| async move {
         let (poll, gone) = (bed.poll(WF, false, "a").await, Error::NotFound("deleted".into()));
-        assert_eq!(bed.call(key(WF, false), without_history(&bed, gone.clone())).await, Err(gone));
+        assert_eq!(bed.call(key(WF, false), without_history(&bed, Script::Fail(gone.clone()))).await, Err(gone));
         settle().await;
         let state = bed.handle.lock();
         assert_eq!((state.queries.len(), state.tasks, poll.is_finished()), (0, 0, false));
@@ -144,6 +145,23 @@ async fn a_query_without_a_worker_says_so() {
         assert_eq!(bed.call(key(WF, false), query()).await, no_poller);
         let state = bed.handle.lock();
         assert_eq!((state.queries.len(), state.tasks), (0, 0));
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_large_page_is_counted_until_its_copy_in_the_task_is_gone() {
+    with_service(|bed| async move {
+        let events = vec![HistoryEvent { event_id: 1, ..Default::default() }; api::LARGE_ANSWER_BYTES_MIN];
+        let page = GetWorkflowExecutionHistoryResponse { history: Some(History { events }), ..Default::default() };
+        let claim = Arc::new(());
+        let page = api::tied(page.encode_to_vec().into(), Arc::clone(&claim));
+        let mut asked = pin!(bed.call(key(WF, false), without_history(&bed, Script::Give(page))));
+        assert!(futures_util::poll!(&mut asked).is_pending());
+        let task = bed.poll(WF, false, "a").await.await.unwrap().unwrap();
+        assert_eq!(Arc::strong_count(&claim), 2);
+        drop(task);
+        assert_eq!(Arc::strong_count(&claim), 1);
     })
     .await;
 }

@@ -251,6 +251,24 @@ async fn polls_are_told_when_more_or_fewer_of_them_would_do() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_large_task_is_still_counted_when_it_has_such_advice() {
+    with_service(|bed| async move {
+        let task =
+            PollActivityTaskQueueResponse { task_token: vec![7; api::LARGE_ANSWER_BYTES_MIN], ..Default::default() };
+        let claim = Arc::new(());
+        bed.script("r", [Script::Give(api::tied(task.encode_to_vec().into(), Arc::clone(&claim)))]);
+        let poll = bed.poll(ACT, false, "a").await;
+        pass(2).await;
+        bed.offer(ACT, false, &["r"]).await;
+        let task = poll.await.unwrap().unwrap();
+        assert_eq!(Arc::strong_count(&claim), 2);
+        assert!(PollActivityTaskQueueResponse::decode(task).unwrap().poller_scaling_decision.is_some());
+        assert_eq!(Arc::strong_count(&claim), 1);
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn more_pollers_are_advised_while_shards_schedule_more_than_is_taken() {
     with_service(|bed| async move {
         for (scheduled_event_id, added, advice) in [(1, 1, None), (2, 1, None), (3, 10, Some(1))] {
