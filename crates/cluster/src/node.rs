@@ -85,6 +85,8 @@ pub struct Config {
     pub balance_interval: Option<Duration>,
     /// When something has waited so long for its disk, this node stands aside if the others can do without it. `None`: never.
     pub stall_timeout: Option<Duration>,
+    /// Other nodes count an answer of so many bytes until this one has passed it on. 0: none.
+    pub released_bytes_min: usize,
     /// The same on every node.
     pub replication: Replication,
 }
@@ -553,6 +555,7 @@ fn hello(config: &Config, entropy: &dyn Entropy, start: u64) -> Hello {
         protocol_version: OLDEST_VERSION,
         newest_version: NEWEST_VERSION,
         raft_frame_bytes_max: RAFT_FRAME_BYTES_MAX as u64,
+        released_bytes_min: config.released_bytes_min as u64,
         incarnation: entropy.next_u64(),
         shards: config.shards,
         start,

@@ -13,6 +13,7 @@ mod connection;
 mod formats;
 mod hello;
 mod outbox;
+mod release;
 mod serve;
 mod wire;
 
@@ -494,7 +495,7 @@ impl Peers {
         let Established { io, received, theirs, version } = established;
         let node = NodeId(theirs.node_id);
         let Some(link) = self.link(node) else { return };
-        let connection = Connection::new(&theirs, version);
+        let connection = Connection::new(&self.hello, &theirs, version);
         let older = link.current.lock().expect("no panic while held").replace(Arc::clone(&connection));
         if let Some(older) = older {
             older.close();

@@ -52,6 +52,8 @@ pub struct Options {
     pub balance_interval: Option<Duration>,
     /// See [`cluster::Config::stall_timeout`].
     pub stall_timeout: Option<Duration>,
+    /// See [`cluster::Config::released_bytes_min`].
+    pub released_bytes_min: usize,
     pub replication: Replication,
     pub consensus: consensus::Config,
     pub history: history::Config,
@@ -81,6 +83,7 @@ impl Options {
             namespace_retention: Duration::from_secs(24 * 3600),
             balance_interval: Some(BALANCE_INTERVAL),
             stall_timeout: Some(STALL_TIMEOUT),
+            released_bytes_min: api::LARGE_ANSWER_BYTES_MIN,
             replication: Replication::default(),
             consensus: consensus::Config::default(),
             history: history::Config::default(),
@@ -108,6 +111,7 @@ impl Options {
             namespace_retention: self.namespace_retention,
             balance_interval: self.balance_interval,
             stall_timeout: self.stall_timeout,
+            released_bytes_min: self.released_bytes_min,
             replication: self.replication,
         }
     }

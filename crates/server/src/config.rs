@@ -160,6 +160,7 @@ impl Config {
             index_head_rows: visibility::HEAD_ROWS,
             balance_interval: Some(BALANCE_INTERVAL),
             stall_timeout: Some(settings.duration("storage.stall-timeout")).filter(|timeout| !timeout.is_zero()),
+            released_bytes_min: api::LARGE_ANSWER_BYTES_MIN,
             replication: replication(&settings),
         };
         let address = |key| filled(&settings, key);

@@ -257,9 +257,9 @@ fn configure(options: &mut Options, seed: u64) {
     if seed % 7 == 2 {
         options.history.allowance_bytes = 1 << 10;
     }
-    // All answers of reads are large, and a node has one at a time.
+    // All answers of reads and all tasks are large, and a node has one of each at a time, wherever that is.
     if seed % 7 == 6 {
-        options.history.answers_bytes_max = 1;
+        (options.history.answers_bytes_max, options.released_bytes_min) = (1, 1);
     }
     // The toll is due after each answer.
     if seed % 7 == 3 {

@@ -9,9 +9,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use api::Error;
 use api::internal::frame::Body;
 use api::internal::{Frame, Hello, RaftMessage};
+use api::{Error, Ties};
 use base::NodeId;
 use bytes::{Bytes, BytesMut};
 use prost::Message;
@@ -23,6 +23,7 @@ use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use super::outbox::{Departure, Outbox, Refused};
+use super::release::Promise;
 use super::serve::Served;
 use super::wire::{Decoder, FRAME_BYTES_MAX};
 use crate::Services;
@@ -72,6 +73,8 @@ pub(crate) struct Connection {
     pub(crate) version: u32,
     /// As the peer takes them.
     raft_frame_bytes_max: usize,
+    our_promise: Promise,
+    their_promise: Promise,
     pub(super) outbox: Outbox,
     pending: Mutex<Pending>,
     opened: Instant,
@@ -81,7 +84,7 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    pub(crate) fn new(theirs: &Hello, version: u32) -> Arc<Self> {
+    pub(crate) fn new(ours: &Hello, theirs: &Hello, version: u32) -> Arc<Self> {
         Arc::new(Self {
             peer: NodeId(theirs.node_id),
             incarnation: theirs.incarnation,
@@ -89,6 +92,8 @@ impl Connection {
             raft_frame_bytes_max: usize::try_from(theirs.raft_frame_bytes_max)
                 .unwrap_or(usize::MAX)
                 .max(FRAME_BYTES_MAX),
+            our_promise: Promise::of(ours),
+            their_promise: Promise::of(theirs),
             outbox: Outbox::new(),
             pending: Mutex::default(),
             opened: Instant::now(),
@@ -136,7 +141,8 @@ impl Connection {
         let _ = self.outbox.push_control(Frame { body: Some(body), ..Frame::default() }.encode_to_vec().into());
     }
 
-    pub(super) async fn answer(&self, id: u64, body: Body, deadline: Instant) {
+    /// Returns what counts it, to be kept until the peer releases the answer.
+    pub(super) async fn answer(&self, id: u64, body: Body, deadline: Instant) -> Option<Ties> {
         let mut frame = Frame { id, answer: true, timeout: None, body: Some(body) };
         let mut encoded = frame.encode_to_vec();
         if encoded.len() > FRAME_BYTES_MAX {
@@ -145,7 +151,8 @@ impl Connection {
             encoded = frame.encode_to_vec();
         }
         // Without room until the deadline there is nobody left to read the answer.
-        let _ = self.outbox.push_call(encoded.into(), deadline).await;
+        self.outbox.push_call(encoded.into(), deadline).await.ok()?;
+        api::untie(std::mem::take(self.their_promise.covers(frame.body.as_mut()?)?))
     }
 
     /// Sends a request and waits for its answer. The body comes back, so that the caller
@@ -236,7 +243,8 @@ impl Connection {
         Ok((PendingGuard { connection: Arc::clone(self), id, cancel }, answer))
     }
 
-    fn answered(&self, id: u64, body: Body) {
+    fn answered(self: &Arc<Self>, id: u64, mut body: Body) {
+        self.our_promise.honour(&mut body, id, self);
         let sender = self.pending.lock().expect("no panic while held").waiting.remove(&id);
         if let Some(sender) = sender {
             // The caller may have given up just now.
@@ -358,7 +366,7 @@ mod tests {
     #[test]
     fn a_raft_request_is_as_large_as_the_peer_has_said_it_may_be() {
         let queue = |raft_frame_bytes_max| {
-            let connection = Connection::new(&Hello { raft_frame_bytes_max, ..Hello::default() }, 1);
+            let connection = Connection::new(&Hello::default(), &Hello { raft_frame_bytes_max, ..Hello::default() }, 1);
             connection.queue_raft(1, vec![0; 40 << 20].into(), Instant::now()).map(drop)
         };
         assert_eq!(
@@ -374,7 +382,7 @@ mod tests {
         for (bytes, leaves, ends) in
             [(10, 9 * second, second), (large, 9 * second, 10 * second), (large, never, QUEUED_MAX + second)]
         {
-            let (connection, began) = (Connection::new(&Hello::default(), 1), Instant::now());
+            let (connection, began) = (Connection::new(&Hello::default(), &Hello::default(), 1), Instant::now());
             let call = connection.call_raft(1, vec![0; bytes].into(), second);
             let (took, ()) = tokio::join!(async { call.await.err().map(|_| began.elapsed()) }, async {
                 sleep(leaves).await;

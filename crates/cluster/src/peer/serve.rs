@@ -1,5 +1,5 @@
 //! The requests that a peer sent and that are being worked on. They end when they are
-//! answered, cancelled, past their deadline, or when the connection ends.
+//! answered (a large answer is [released](super::release) first), cancelled, past their deadline, or when the connection ends.
 //!
 //! What only waits for a shard, a task queue or a replica does so in the task of the connection, which spares it one of its
 //! own and a way to another core and back. Other work gets a task, and so does what comes in a crowd.
@@ -15,15 +15,17 @@ use api::Error;
 use api::internal::frame::Body;
 use api::internal::matching_request::Request;
 use api::internal::{Frame, Gossip, NodeBeat, RaftMessage, Rumour};
+use base::Reached;
 use consensus::TransportError;
 use futures_util::future::{AbortHandle, Abortable, BoxFuture};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
 use prost::Message;
 use tokio::task::{JoinSet, unconstrained};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::connection::Connection;
+use super::release::KEPT_MAX;
 use crate::Services;
 
 /// The most requests of one peer in progress, parked polls included.
@@ -180,17 +182,18 @@ impl Served {
         self.cancellable.insert(id, cancel);
         let answered = async move {
             // Past the deadline nobody waits for an answer.
-            if let Ok(result) = timeout_at(deadline, AssertUnwindSafe(work).catch_unwind()).await {
-                let defect = || Error::Internal("the request failed by a defect of the server".to_owned());
-                let body = result.unwrap_or_else(|_| Err(defect())).unwrap_or_else(|error| Body::Error(error.into()));
-                connection.answer(id, body, deadline).await;
+            let Ok(result) = timeout_at(deadline, AssertUnwindSafe(work).catch_unwind()).await else { return };
+            let defect = || Error::Internal("the request failed by a defect of the server".to_owned());
+            let body = result.unwrap_or_else(|_| Err(defect())).unwrap_or_else(|error| Body::Error(error.into()));
+            let kept = connection.answer(id, body, deadline).await;
+            drop(in_progress);
+            if kept.is_some() {
+                Reached::AnswerKept.note();
+                sleep(KEPT_MAX).await;
             }
         };
-        // An answer that waits for room is cancelled, too.
-        let work = Box::pin(Abortable::new(answered, cancelled).map(move |_| {
-            drop(in_progress);
-            id
-        }));
+        // An answer that waits for room is cancelled, too, and so one that is kept is released.
+        let work = Box::pin(Abortable::new(answered, cancelled).map(move |_| id));
         if only_waits {
             self.run_here(work);
         } else {

@@ -299,6 +299,7 @@ impl Cluster {
             namespace_retention: Duration::from_secs(3600),
             clock_skew_max: Duration::from_millis(500),
             stall_timeout: None,
+            released_bytes_min: api::LARGE_ANSWER_BYTES_MIN,
             balance_interval: self.balance_interval,
             replication: self.replication,
         }
@@ -367,7 +368,8 @@ impl Cluster {
                 calls: AtomicUsize::new(0),
                 bound: AtomicUsize::new(0),
             });
-            let matching = Arc::new(FakeMatching { node: NodeId(id), parked: AtomicUsize::new(0) });
+            let matching =
+                Arc::new(FakeMatching { node: NodeId(id), parked: AtomicUsize::new(0), claim: Arc::default() });
             node.router().serve_history(Arc::clone(&history) as _);
             node.router().serve_matching(Arc::clone(&matching) as _);
             Ok(TestNode { node, history, matching, runtime })
@@ -493,6 +495,8 @@ impl FakeHistory {
 pub(crate) struct FakeMatching {
     node: NodeId,
     pub(crate) parked: AtomicUsize,
+    /// Each large answer, which the namespace "large" gets, has a share of it.
+    pub(crate) claim: Arc<()>,
 }
 
 #[async_trait]
@@ -503,7 +507,11 @@ impl MatchingService for FakeMatching {
             let _unpark = Unpark(&self.parked);
             std::future::pending::<()>().await;
         }
-        Ok(MatchingResponse { response: Some(MatchingKind::Body(self.node.0.to_string().into())) })
+        let body = match request.namespace.as_str() {
+            "large" => api::tied(vec![7; api::LARGE_ANSWER_BYTES_MIN].into(), Arc::clone(&self.claim)),
+            _ => self.node.0.to_string().into(),
+        };
+        Ok(MatchingResponse { response: Some(MatchingKind::Body(body)) })
     }
 
     fn reserve_poller(&self, _partition: &PartitionKey) -> Option<Reservation> {

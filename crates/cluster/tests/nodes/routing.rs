@@ -1,9 +1,11 @@
 //! Requests find their way from any node, in one hop.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use api::Error;
+use api::internal::MatchingResponse;
 use base::{NodeId, ShardId};
 use cluster::PartitionOwner;
 use tokio::time::{Instant, timeout};
@@ -71,6 +73,47 @@ async fn a_crowd_of_calls_arrives_and_is_cancelled() {
         () = until("the polls to park", || parked.load(Ordering::SeqCst) == CROWD) => {}
     }
     until("the polls to leave", || parked.load(Ordering::SeqCst) == 0).await;
+}
+
+/// One more for node 1, and how many node 2 counts then. A later answer shows that it is done with that one.
+async fn large_answer(cluster: &Cluster) -> (MatchingResponse, usize) {
+    let router = cluster.at(1).node.router();
+    let ask = |namespace| router.matching_at(NodeId(2), poll(0, namespace), deadline());
+    let answer = ask("large").await.unwrap();
+    ask("").await.unwrap();
+    (answer, Arc::strong_count(&cluster.at(2).matching.claim) - 1)
+}
+
+#[tokio::test]
+async fn a_large_answer_is_counted_until_the_other_node_lets_go_of_it_or_is_gone() {
+    let mut cluster = Cluster::start(2).await;
+    cluster.everyone_sees(&[1, 2]).await;
+    let (first, second) = (large_answer(&cluster).await, large_answer(&cluster).await);
+    assert_eq!((first.1, second.1), (1, 2));
+    drop(first);
+    let third = large_answer(&cluster).await;
+    assert_eq!(third.1, 2, "the release has come before the request");
+    cluster.kill(1);
+    until("the answers to go", || Arc::strong_count(&cluster.at(2).matching.claim) == 1).await;
+}
+
+#[tokio::test]
+async fn but_not_for_ever() {
+    let cluster = Cluster::start(2).await;
+    cluster.everyone_sees(&[1, 2]).await;
+    let (_answer, kept) = large_answer(&cluster).await;
+    assert_eq!(kept, 1);
+    until("the answer to go", || Arc::strong_count(&cluster.at(2).matching.claim) == 1).await;
+}
+
+#[tokio::test]
+async fn nothing_is_kept_for_an_older_node() {
+    let mut cluster = Cluster::start(2).await;
+    cluster.kill(1);
+    cluster.everyone_sees(&[2]).await;
+    cluster.start_with(cluster::Config { released_bytes_min: 0, ..cluster.config(1) }).await.unwrap();
+    cluster.everyone_sees(&[1, 2]).await;
+    assert_eq!(large_answer(&cluster).await.1, 0);
 }
 
 #[tokio::test]

@@ -143,6 +143,7 @@ impl World {
             namespace_retention: self.retention,
             clock_skew_max: Duration::from_millis(500),
             stall_timeout: None,
+            released_bytes_min: api::LARGE_ANSWER_BYTES_MIN,
             balance_interval: None,
             replication: cluster::Replication::default(),
         };
