@@ -24,7 +24,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::outbox::{Departure, Outbox, Refused};
 use super::release::Promise;
-use super::serve::Served;
+use super::serve::{Served, end_turn};
 use super::wire::{Decoder, FRAME_BYTES_MAX};
 use crate::Services;
 
@@ -144,14 +144,21 @@ impl Connection {
     /// Returns what counts it, to be kept until the peer releases the answer.
     pub(super) async fn answer(&self, id: u64, body: Body, deadline: Instant) -> Option<Ties> {
         let mut frame = Frame { id, answer: true, timeout: None, body: Some(body) };
-        let mut encoded = frame.encode_to_vec();
-        if encoded.len() > FRAME_BYTES_MAX {
+        let mut bytes = frame.encoded_len();
+        if bytes > FRAME_BYTES_MAX {
             let error = Error::Internal("the answer is too large to be forwarded".to_owned());
             frame.body = Some(Body::Error(error.into()));
-            encoded = frame.encode_to_vec();
+            bytes = frame.encoded_len();
+        } else if bytes >= api::LARGE_ANSWER_BYTES_MIN {
+            end_turn().await;
         }
+        let encode = || {
+            let mut encoded = Vec::with_capacity(bytes);
+            frame.encode_raw(&mut encoded);
+            encoded.into()
+        };
         // Without room until the deadline there is nobody left to read the answer.
-        self.outbox.push_call(encoded.into(), deadline).await.ok()?;
+        self.outbox.push_call_of(bytes, encode, deadline).await.ok()?;
         api::untie(std::mem::take(self.their_promise.covers(frame.body.as_mut()?)?))
     }
 

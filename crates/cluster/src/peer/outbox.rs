@@ -129,7 +129,7 @@ impl Outbox {
         let mut state = self.open()?;
         let is_bulk = frame.len() > SMALL_BYTES_MAX || state.bulk_groups.contains_key(&group);
         let queue = if is_bulk { Queue::Bulk } else { Queue::Urgent };
-        let room = self.room(queue).try_acquire_many_owned(cost(&frame)).map_err(|_| Refused::Full)?;
+        let room = self.room(queue).try_acquire_many_owned(cost(frame.len())).map_err(|_| Refused::Full)?;
         let (kind, departure) = if is_bulk {
             *state.bulk_groups.entry(group).or_default() += 1;
             let (queued, departure) = oneshot::channel();
@@ -143,12 +143,22 @@ impl Outbox {
 
     /// Waits for room until `deadline`. A large one that is not begun by then is not sent at all.
     pub(crate) async fn push_call(&self, frame: Bytes, deadline: Instant) -> Result<(), Refused> {
-        let (queue, kind) = if frame.len() > SMALL_BYTES_MAX {
+        self.push_call_of(frame.len(), || frame, deadline).await
+    }
+
+    /// The same for a frame of so many bytes, which is made only when it has room.
+    pub(crate) async fn push_call_of(
+        &self,
+        bytes: usize,
+        frame: impl FnOnce() -> Bytes,
+        deadline: Instant,
+    ) -> Result<(), Refused> {
+        let (queue, kind) = if bytes > SMALL_BYTES_MAX {
             (Queue::LargeCalls, Kind::LargeCall { deadline: Some(deadline) })
         } else {
             (Queue::SmallCalls, Kind::Small)
         };
-        let cost = cost(&frame);
+        let cost = cost(bytes);
         let room = match self.room(queue).try_acquire_many_owned(cost) {
             Ok(room) => room,
             Err(_) => timeout_at(deadline, self.room(queue).acquire_many_owned(cost))
@@ -156,6 +166,7 @@ impl Outbox {
                 .map_err(|_| Refused::Full)?
                 .map_err(|_| Refused::Closed)?,
         };
+        let frame = frame();
         self.push(self.open()?, queue, Queued { frame, kind, _room: Some(room) });
         Ok(())
     }
@@ -265,8 +276,8 @@ impl State {
 }
 
 /// A frame that is larger than usual ones can be costs no more, or it would never have room.
-fn cost(frame: &Bytes) -> u32 {
-    u32::try_from(frame.len().min(FRAME_BYTES_MAX) + FRAME_OVERHEAD_BYTES).unwrap_or(u32::MAX)
+fn cost(bytes: usize) -> u32 {
+    u32::try_from(bytes.min(FRAME_BYTES_MAX) + FRAME_OVERHEAD_BYTES).unwrap_or(u32::MAX)
 }
 
 #[cfg(test)]

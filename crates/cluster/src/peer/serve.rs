@@ -202,6 +202,20 @@ impl Served {
     }
 }
 
+/// After a large piece of work. Of hundreds in a row the connection would read and write nothing for so long that its peer is
+/// taken for dead. Those that are here stop for a future that wakes itself, which `yield_now` of tokio does not.
+pub(super) async fn end_turn() {
+    let mut has_ended = false;
+    poll_fn(|context| {
+        if std::mem::replace(&mut has_ended, true) {
+            return Poll::Ready(());
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
+}
+
 /// Or else it may keep a core busy for long, and with it the connection.
 fn only_waits(body: &Body) -> bool {
     match body {
@@ -228,5 +242,33 @@ fn overloaded() -> Error {
         message: "too many requests are forwarded to the node".to_owned(),
         cause: ResourceExhaustedCause::SystemOverloaded.into(),
         scope: ResourceExhaustedScope::System.into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use api::internal::{Hello, HistoryResponse};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn the_socket_is_looked_at_between_large_answers_and_not_between_small_ones() {
+        const CROWD: usize = 100;
+        for (bytes, at_once) in [(100, CROWD), (api::LARGE_ANSWER_BYTES_MIN, 2)] {
+            let connection = Connection::new(&Hello::default(), &Hello::default(), 1);
+            let (mut served, made) = (Served::new(Arc::clone(&connection)), Arc::new(AtomicUsize::new(0)));
+            for _ in 0..CROWD {
+                let (connection, made) = (Arc::clone(&connection), Arc::clone(&made));
+                served.run_here(Box::pin(async move {
+                    let id = made.fetch_add(1, Ordering::Relaxed) as u64;
+                    let response = HistoryResponse { body: vec![7; bytes].into(), ..HistoryResponse::default() };
+                    connection.answer(id, Body::HistoryResponse(response), Instant::now() + TIMEOUT_DEFAULT).await;
+                    id
+                }));
+            }
+            assert_eq!(served.until(async { made.load(Ordering::Relaxed) }).await, at_once);
+        }
     }
 }
