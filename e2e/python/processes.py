@@ -44,6 +44,10 @@ def peak_bytes(pid: int) -> int:
     return status_bytes(pid, "VmHWM")
 
 
+def forget_peak(pid: int) -> None:
+    pathlib.Path(f"/proc/{pid}/clear_refs").write_text("5")
+
+
 def share_for_huge_pages(pid: int) -> float:
     """Of its anonymous memory, that in mappings which Linux may give huge pages."""
     smaps = pathlib.Path(f"/proc/{pid}/smaps").read_text()

@@ -88,6 +88,8 @@ pub(crate) enum Part {
     Crowds,
     /// Very many queries, updates and lists that wait, each for something large.
     Callers,
+    /// Very many workers that ask for large tasks at once.
+    Fleets,
     /// Long or large histories, read from either end.
     Pages,
     /// A reset to the first of many runs, beside other calls.
@@ -162,6 +164,7 @@ pub(crate) fn bench(parts: &[Part], pairs: u32, binary: Option<PathBuf>) -> Resu
                 | Part::Attributes
                 | Part::Callers
                 | Part::Chains
+                | Part::Fleets
                 | Part::EveryCall
                 | Part::Lookups
                 | Part::Searchers
@@ -236,6 +239,7 @@ fn prepare(part: Part, binary: &Path) -> Result<(&'static str, Option<OsString>)
         Part::Archives => ("archives.py", None),
         Part::Crowds => ("crowds.py", None),
         Part::Callers => ("callers.py", None),
+        Part::Fleets => ("fleets.py", None),
         Part::Pages => ("pages.py", None),
         Part::Chains => ("chains.py", None),
         Part::Searches => ("searches.py", None),
