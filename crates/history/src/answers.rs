@@ -1,4 +1,4 @@
-//! Large answers of reads and outcomes of updates, from when a shard has made them until they have left the node. Shards
+//! Large answers of reads and outcomes of updates, from when a shard has made them until they are written to their clients. Shards
 //! make them faster than any line takes them, so that a crowd would have all of theirs in memory at once.
 //!
 //! ```text

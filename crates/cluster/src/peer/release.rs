@@ -1,4 +1,4 @@
-//! A node bounds the large answers that it makes by those that are under way. Did they count no longer once they are sent to another
+//! A node bounds the large answers that it makes by those that are under way. If they stopped counting once they are sent to another
 //! node, that one would get them as fast as they are made, however slowly its clients take them.
 //!
 //! ```text
