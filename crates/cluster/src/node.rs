@@ -87,6 +87,8 @@ pub struct Config {
     pub stall_timeout: Option<Duration>,
     /// Other nodes count an answer of so many bytes until this one has passed it on. 0: none.
     pub released_bytes_min: usize,
+    /// For so long this node keeps what counts an answer that another does not release.
+    pub kept_max: Duration,
     /// The same on every node.
     pub replication: Replication,
 }
@@ -160,7 +162,7 @@ impl Node {
         let registry = open_registry(&config, &*kv)?;
         let listener = listen(&config, &*net, listener).await?;
         let hello = hello(&config, &*entropy, wal.starts());
-        let services = Services::new(Liveness::new(config.node, hello.start, hello.incarnation));
+        let services = Services::new(Liveness::new(config.node, hello.start, hello.incarnation), config.kept_max);
         let store = wal.store_id();
         let (tracker, stop) = (TaskTracker::new(), CancellationToken::new());
         let stop_guard = stop.clone().drop_guard();

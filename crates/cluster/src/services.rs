@@ -3,6 +3,7 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, RwLock};
+use std::time::Duration;
 
 use api::Error;
 use api::internal::frame::Body;
@@ -49,11 +50,13 @@ pub(crate) struct Services {
     pub(crate) census: Slot<Census>,
     pub(crate) joining: Slot<Joining>,
     pub(crate) liveness: Arc<Liveness>,
+    /// See [`crate::Config::kept_max`].
+    pub(crate) kept_max: Duration,
     served: Arc<AtomicUsize>,
 }
 
 impl Services {
-    pub(crate) fn new(liveness: Arc<Liveness>) -> Arc<Self> {
+    pub(crate) fn new(liveness: Arc<Liveness>, kept_max: Duration) -> Arc<Self> {
         Arc::new(Self {
             raft: Slot::new(),
             history: Slot::new(),
@@ -64,6 +67,7 @@ impl Services {
             census: Slot::new(),
             joining: Slot::new(),
             liveness,
+            kept_max,
             served: Arc::default(),
         })
     }

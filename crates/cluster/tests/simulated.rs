@@ -107,6 +107,7 @@ async fn node(seed: u64, id: u64, disk: MemoryDisk, kv: MemoryKv, trace: Trace) 
         clock_skew_max: Duration::from_millis(500),
         stall_timeout: None,
         released_bytes_min: api::LARGE_ANSWER_BYTES_MIN,
+        kept_max: consensus::ANSWER_LAPSES_AFTER,
         balance_interval: Some(Duration::from_millis(500)),
         replication: cluster::Replication::default(),
     };

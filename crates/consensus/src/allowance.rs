@@ -20,6 +20,8 @@ pub const ALLOWANCE_BYTES: u64 = 12 << 20;
 const LARGE_ONES_MAX: u64 = 256;
 /// A proposal that takes longer is of a group that cannot commit.
 const LAPSES_AFTER: Duration = Duration::from_secs(1);
+/// The client of an answer that takes longer is probably gone. Were that short, a line that is merely slow would get more and more.
+pub const ANSWER_LAPSES_AFTER: Duration = Duration::from_secs(10);
 
 /// Of a node.
 pub struct Allowance {
@@ -57,12 +59,11 @@ pub struct Claim {
 }
 
 impl Terms {
-    /// For answers that have not left the node. The client of one that takes longer is probably gone. Were that short, a
-    /// line that is merely slow would get more and more.
+    /// For answers that have not reached their client.
     #[must_use]
     pub fn of_answers(bytes_max: usize, large_bytes_min: usize) -> Self {
         let (bytes_max, large_bytes_min) = (bytes_max as u64, large_bytes_min.min(bytes_max) as u64);
-        Self { bytes_max, large_bytes_min, lapses_after: Duration::from_secs(10) }
+        Self { bytes_max, large_bytes_min, lapses_after: ANSWER_LAPSES_AFTER }
     }
 }
 

@@ -45,7 +45,7 @@ mod types;
 mod window;
 mod writes;
 
-pub use allowance::{ALLOWANCE_BYTES, Allowance, Claim, Terms};
+pub use allowance::{ALLOWANCE_BYTES, ANSWER_LAPSES_AFTER, Allowance, Claim, Terms};
 pub use copy::CopyStatus;
 pub use group::{Group, GroupStatus, ProposeError, Proposed, Role};
 pub use host::{ApplyObserver, Config, Host, HostError};

@@ -112,6 +112,7 @@ impl Options {
             balance_interval: self.balance_interval,
             stall_timeout: self.stall_timeout,
             released_bytes_min: self.released_bytes_min,
+            kept_max: consensus::ANSWER_LAPSES_AFTER,
             replication: self.replication,
         }
     }

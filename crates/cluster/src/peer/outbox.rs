@@ -365,7 +365,8 @@ mod tests {
         assert_eq!(outbox.push_raft(1, frame(3, 1)).err(), Some(Refused::Full));
         outbox.push_raft(2, frame(7, 1)).unwrap();
         let large = || frame(3, SMALL_BYTES_MAX + 1);
-        assert_eq!(outbox.push_call(large(), soon()).await, Err(Refused::Full));
+        let unmade = || unreachable!("a frame is made only when it has room");
+        assert_eq!(outbox.push_call_of(SMALL_BYTES_MAX + 1, unmade, soon()).await, Err(Refused::Full));
         outbox.push_call(frame(8, SMALL_BYTES_MAX), soon()).await.unwrap();
         outbox.push_control(frame(9, 1)).unwrap();
         let (sent, names) = tokio::join!(outbox.push_call(large(), soon()), async { drain(&outbox) });

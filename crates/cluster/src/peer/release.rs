@@ -3,13 +3,12 @@
 //!
 //! ```text
 //! asked node:   answer ─▶ its ties are kept ─────────────────────────▶ dropped
-//!                  ▼                                                      ▲ cancel; or the connection ends, or 10 s
+//!                  ▼                                                      ▲ cancel; or the connection ends, or they lapse
 //! asking node:  answer ─▶ passed on to a client, or to another node ─▶ dropped
 //! ```
 //! See `docs/rfd/0073-large-tasks.md`.
 
 use std::sync::{Arc, Weak};
-use std::time::Duration;
 
 use api::internal::frame::Body;
 use api::internal::matching_response::Response;
@@ -17,9 +16,6 @@ use api::internal::{Hello, MatchingResponse};
 use bytes::Bytes;
 
 use super::connection::Connection;
-
-/// By then it is not counted any more.
-pub(super) const KEPT_MAX: Duration = Duration::from_secs(10);
 
 /// Which of the answers that it gets a node has promised to release.
 #[derive(Clone, Copy)]

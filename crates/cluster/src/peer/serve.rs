@@ -25,7 +25,6 @@ use tokio::task::{JoinSet, unconstrained};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::connection::Connection;
-use super::release::KEPT_MAX;
 use crate::Services;
 
 /// The most requests of one peer in progress, parked polls included.
@@ -177,7 +176,7 @@ impl Served {
             services.start(body, deadline - (timeout / 10).min(ANSWER_MARGIN_MAX))
         };
         let connection = Arc::clone(&self.connection);
-        let in_progress = services.count_served();
+        let (in_progress, kept_max) = (services.count_served(), services.kept_max);
         let (cancel, cancelled) = AbortHandle::new_pair();
         self.cancellable.insert(id, cancel);
         let answered = async move {
@@ -189,7 +188,7 @@ impl Served {
             drop(in_progress);
             if kept.is_some() {
                 Reached::AnswerKept.note();
-                sleep(KEPT_MAX).await;
+                sleep(kept_max).await;
             }
         };
         // An answer that waits for room is cancelled, too, and so one that is kept is released.

@@ -300,6 +300,7 @@ impl Cluster {
             clock_skew_max: Duration::from_millis(500),
             stall_timeout: None,
             released_bytes_min: api::LARGE_ANSWER_BYTES_MIN,
+            kept_max: Duration::from_hours(1),
             balance_interval: self.balance_interval,
             replication: self.replication,
         }

@@ -99,21 +99,27 @@ async fn a_large_answer_is_counted_until_the_other_node_lets_go_of_it_or_is_gone
 
 #[tokio::test]
 async fn but_not_for_ever() {
-    let cluster = Cluster::start(2).await;
-    cluster.everyone_sees(&[1, 2]).await;
-    let (_answer, kept) = large_answer(&cluster).await;
-    assert_eq!(kept, 1);
+    let cluster = pair_with(2, |config| config.kept_max = Duration::from_millis(20)).await;
+    let _answer = large_answer(&cluster).await;
     until("the answer to go", || Arc::strong_count(&cluster.at(2).matching.claim) == 1).await;
 }
 
 #[tokio::test]
 async fn nothing_is_kept_for_an_older_node() {
-    let mut cluster = Cluster::start(2).await;
-    cluster.kill(1);
-    cluster.everyone_sees(&[2]).await;
-    cluster.start_with(cluster::Config { released_bytes_min: 0, ..cluster.config(1) }).await.unwrap();
-    cluster.everyone_sees(&[1, 2]).await;
+    let cluster = pair_with(1, |config| config.released_bytes_min = 0).await;
     assert_eq!(large_answer(&cluster).await.1, 0);
+}
+
+/// Two nodes, of which one is different.
+async fn pair_with(node: u64, change: impl FnOnce(&mut cluster::Config)) -> Cluster {
+    let mut cluster = Cluster::start(2).await;
+    cluster.kill(node);
+    cluster.everyone_sees(&[3 - node]).await;
+    let mut config = cluster.config(node);
+    change(&mut config);
+    cluster.start_with(config).await.unwrap();
+    cluster.everyone_sees(&[1, 2]).await;
+    cluster
 }
 
 #[tokio::test]

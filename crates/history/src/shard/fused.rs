@@ -20,7 +20,9 @@ impl Leader {
     /// Starts those of the draft's new activities for which a poller is waiting here.
     pub(super) fn fuse_activities(&mut self, draft: &mut Draft) -> Result<Vec<Delivery>, Fault> {
         let mut deliveries = Vec::new();
-        if !self.context.config.fused_dispatch || self.may_lack_room(&draft.state) {
+        if !self.context.config.fused_dispatch
+            || self.may_have_large_tasks(&draft.state) && self.context.tasks.is_short()
+        {
             return Ok(deliveries);
         }
         let mut left = Vec::with_capacity(draft.tasks.len());
@@ -80,7 +82,7 @@ impl Leader {
     }
 
     fn fuse_workflow_task(&mut self, run: &RunKey, reference: &WorkflowTaskRef, task: &Task) -> Result<bool, Fault> {
-        if self.context.tasks.is_short() && self.load(run)? && self.may_lack_room(self.state(run)) {
+        if self.context.tasks.is_short() && self.load(run)? && self.may_have_large_tasks(self.state(run)) {
             return Ok(false);
         }
         let partition = QueueKey::of(run, task).partition();

@@ -14,13 +14,14 @@ use execution::workflow::{Command, Reply, State};
 use prost::Message as _;
 
 use super::events::Begin;
+use super::input::{Answer, Ask, Attempt};
 use super::leader::{Fault, Leader};
 use super::worker::run_of;
 use super::{activity, worker};
 use crate::run::RunKey;
 
 /// Whether its answer may have a task. Only those of polls can wait; the others are counted.
-pub(super) fn gives_task(request: &Request) -> bool {
+fn gives_task(request: &Request) -> bool {
     matches!(
         request,
         Request::StartWorkflowTask(_)
@@ -31,14 +32,31 @@ pub(super) fn gives_task(request: &Request) -> bool {
 }
 
 impl Leader {
-    /// The place in line of a poll that cannot have its task yet. Nothing has changed then.
-    pub(super) fn line_for_task(&mut self, request: &Request) -> Result<Option<Claim>, Fault> {
-        if !self.context.tasks.is_short() {
-            return Ok(None);
+    /// A task that goes with the answer has room. Who asks again has brought that along.
+    pub(super) fn answer(&mut self, Ask { request, attempt, .. }: Ask) -> Result<Answer, Fault> {
+        let Some(asked) = request.request.as_ref().filter(|asked| attempt == Attempt::First && gives_task(asked))
+        else {
+            return self.answer_now(*request, attempt);
+        };
+        if let Some(claim) = self.line_for_task(asked)? {
+            return Ok(Answer::WaitToBegin(claim, request));
         }
+        let mut answer = self.answer_now(*request, attempt)?;
+        if let Answer::Response(response) = &mut answer {
+            response.body = self.context.tasks.counted(std::mem::take(&mut response.body));
+        }
+        Ok(answer)
+    }
+
+    /// The place in line of a poll that cannot have its task yet. Nothing has changed then.
+    fn line_for_task(&mut self, request: &Request) -> Result<Option<Claim>, Fault> {
         let (run, command) = match request {
-            Request::StartWorkflowTask(start) => (start.task.as_ref().map(run_of), worker::start_of(start.clone())),
-            Request::StartActivityTask(start) => (start.task.as_ref().map(run_of), activity::start_of(start.clone())),
+            Request::StartWorkflowTask(start) if self.context.tasks.is_short() => {
+                (start.task.as_ref().map(run_of), worker::start_of(start.clone()))
+            }
+            Request::StartActivityTask(start) if self.context.tasks.is_short() => {
+                (start.task.as_ref().map(run_of), activity::start_of(start.clone()))
+            }
             _ => return Ok(None),
         };
         let Some(run) = run else { return Ok(None) };
@@ -66,8 +84,8 @@ impl Leader {
         })
     }
 
-    /// A task that is begun with its batch cannot wait. If it may be large, it is left to a poll that can.
-    pub(super) fn may_lack_room(&self, state: &State) -> bool {
-        self.context.tasks.is_large(state.history_bytes()) && self.context.tasks.is_short()
+    /// A task that is begun with its batch cannot wait. While room is short, those of such a run are left to polls, which can.
+    pub(super) fn may_have_large_tasks(&self, state: &State) -> bool {
+        self.context.tasks.is_large(state.history_bytes())
     }
 }

@@ -7,8 +7,7 @@ use api::internal::history_request::Request;
 use base::Sight;
 use temporalio_protos::temporal::api::common::v1::WorkflowExecution;
 
-use super::input::{Answer, Ask, Attempt};
-use super::large_tasks::gives_task;
+use super::input::{Answer, Attempt};
 use super::leader::{Fault, Leader};
 use crate::error;
 use crate::run::WorkflowKey;
@@ -63,26 +62,16 @@ pub(crate) fn waits_for_room(request: &Request) -> bool {
 }
 
 impl Leader {
-    pub(super) fn answer(&mut self, ask: Ask) -> Result<Answer, Fault> {
-        let Ask { request, attempt, .. } = ask;
-        if let (Attempt::First, Some(asked)) = (attempt, &request.request)
-            && let Some(claim) = self.line_for_task(asked)?
-        {
-            return Ok(Answer::WaitToBegin(claim, request));
-        }
+    pub(super) fn answer_now(&mut self, request: HistoryRequest, attempt: Attempt) -> Result<Answer, Fault> {
         let sight = request.sight();
-        let HistoryRequest { namespace_id, namespace, request, can_bind, .. } = *request;
+        let HistoryRequest { namespace_id, namespace, request, can_bind, .. } = request;
         let caller = Caller { namespace_id, namespace, sight, can_bind };
         let request = request.ok_or_else(|| error::malformed("Request"))?;
         if begins(&request) {
             self.check_namespace(&caller)?;
         }
         let may_wait = waits_for_room(&request);
-        let is_counted = attempt == Attempt::First && gives_task(&request);
-        let mut answer = self.answer_of_kind(caller, request, attempt)?;
-        if is_counted && let Answer::Response(response) = &mut answer {
-            response.body = self.context.tasks.counted(std::mem::take(&mut response.body));
-        }
+        let answer = self.answer_of_kind(caller, request, attempt)?;
         Ok(if may_wait { self.in_room(answer, attempt) } else { answer })
     }
 

@@ -1,4 +1,4 @@
-//! Tasks that are large wait before they begin, while too many others have not left the node.
+//! Tasks that are large wait before they begin, while too many others have not reached their workers.
 
 use std::pin::pin;
 use std::time::Duration;

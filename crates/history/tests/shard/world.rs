@@ -144,6 +144,7 @@ impl World {
             clock_skew_max: Duration::from_millis(500),
             stall_timeout: None,
             released_bytes_min: api::LARGE_ANSWER_BYTES_MIN,
+            kept_max: consensus::ANSWER_LAPSES_AFTER,
             balance_interval: None,
             replication: cluster::Replication::default(),
         };

@@ -191,7 +191,8 @@ async fn a_caller_that_looks_late_has_the_same_answer() {
     let _ = tokio::time::timeout(Duration::ZERO, &mut late).await;
     let prompt = ask(prompt, 2 * TIMEOUT).await;
     assert_eq!(prompt, (tonic::Code::Cancelled, "Timeout expired".to_owned()));
-    assert_eq!(late.await, prompt);
+    let late = futures_util::FutureExt::now_or_never(tokio::task::unconstrained(late));
+    assert_eq!(late.expect("it was sent at the first look, so that its time is over"), prompt);
     stop.cancel();
 }
 
