@@ -156,7 +156,7 @@ impl HttpApi {
         output::response(output::http_code(status.code()), JSON, body)
     }
 
-    async fn call(&self, route: Route, request: Request<Incoming>, form: Form) -> Result<String, Status> {
+    async fn call(&self, route: Route, request: Request<Incoming>, form: Form) -> Result<Bytes, Status> {
         let service = &self.inner.service;
         let (parts, body) = request.into_parts();
         let config = service.config();
@@ -169,7 +169,8 @@ impl HttpApi {
         let query = parts.uri.query().unwrap_or_default();
         let message = input::message(input, &route, (query, form.strangers), &body)?;
         let answer = service.call(api::METHODS[route.rule.method].path, &headers, message.into(), timeout).await?;
-        output::message(output, answer, form)
+        let text = output::message(output, answer.clone(), form)?;
+        Ok(api::in_place_of(answer, text.into()))
     }
 
     /// The origin of a page in a browser, when it may call.

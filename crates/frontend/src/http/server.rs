@@ -97,6 +97,8 @@ where
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(HEADER_TIMEOUT)
+        // Or a stream that takes no pieces gets a copy of each body, which nobody counts.
+        .writev(true)
         .serve_connection(TokioIo::new(io), handler);
     tokio::pin!(connection);
     let ended = tokio::select! {

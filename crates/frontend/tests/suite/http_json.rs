@@ -259,3 +259,24 @@ async fn the_end_lets_calls_finish_and_closes_idle_connections() {
     let mut rest = Vec::new();
     idle.read_to_end(&mut rest).await.expect("closed in order");
 }
+
+#[tokio::test]
+async fn a_large_answer_is_counted_until_its_json_is_written() {
+    let fake = Fake::new();
+    let running = run(&fake, HttpConfig::default()).await;
+    // More than the sockets between them hold.
+    let (run_id, claim) = ("r".repeat(32 << 20), Arc::new(()));
+    let response = StartWorkflowExecutionResponse { run_id, ..Default::default() };
+    fake.will_answer(Ok(api::tied(response.encode_to_vec().into(), Arc::clone(&claim))));
+    let body = r#"{"workflowType":{"name":"T"},"taskQueue":{"name":"q"}}"#;
+    let request = format!(
+        "POST /api/v1/namespaces/default/workflows/w HTTP/1.1\r\nhost: x\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}",
+        body.len()
+    );
+    let mut stream = TcpStream::connect(&running.address).await.expect("connects");
+    stream.write_all(request.as_bytes()).await.expect("written");
+    stream.read_u8().await.expect("the answer begins");
+    assert_eq!(Arc::strong_count(&claim), 2);
+    assert!(stream.read_to_end(&mut Vec::new()).await.expect("read") > response.run_id.len());
+    assert_eq!(Arc::strong_count(&claim), 1);
+}
