@@ -1,18 +1,21 @@
 //! What lists show of closed executions, the newest first.
 
 use std::collections::VecDeque;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 
 use crate::Archive;
 use crate::name::part;
-use crate::store::{Store, StoreError};
+use crate::store::{Part, Store, StoreError};
 
 /// A directory has the executions that closed within 2^44 ns, about five hours.
 const SPAN_BITS: u32 = 44;
 /// Objects read at a time.
 const READS: usize = 32;
+/// For one answer, a list begins no further read once it has so many.
+const NEXT_BYTES_MAX: usize = 8 << 20;
 /// Longer ones are not written.
 const INFO_BYTES_MAX: u64 = 64 << 20;
 
@@ -29,6 +32,8 @@ pub struct Closed {
 pub struct ClosedList<'a> {
     store: &'a dyn Store,
     directory: String,
+    /// Places that come before all of the names.
+    unread: VecDeque<String>,
     /// It is in the first of them.
     spans: VecDeque<String>,
     /// The next ones of that span.
@@ -59,7 +64,8 @@ impl Archive {
         let mut spans = VecDeque::from(self.store.directories(directory.trim_end_matches('/')).await?);
         spans.retain(|span| span.as_str() >= first);
         let after = if spans.front().is_some_and(|span| span == first) { after } else { "" };
-        Ok(ClosedList { store: &*self.store, directory, spans, names: VecDeque::new(), after: Some(after.to_owned()) })
+        let (unread, names) = Default::default();
+        Ok(ClosedList { store: &*self.store, directory, unread, spans, names, after: Some(after.to_owned()) })
     }
 
     fn closed_directory(&self, namespace_id: &str) -> String {
@@ -68,25 +74,30 @@ impl Archive {
 }
 
 impl ClosedList<'_> {
-    /// Up to so many. None: the list has ended.
+    /// Up to so many, and fewer if they are large. None: the list has ended.
     pub async fn next(&mut self, limit: usize) -> Result<Vec<Closed>, StoreError> {
-        loop {
-            let places = self.next_places(limit).await?;
-            let (store, is_over) = (self.store, places.is_empty());
-            let read = places.into_iter().map(|place| {
-                let name = format!("{}{place}", self.directory);
-                async move {
-                    let part = store.read(&name, 0..INFO_BYTES_MAX).await?;
-                    Ok(part.map(|part| Closed { place, info: part.bytes }))
-                }
-            });
-            let read: Vec<Option<Closed>> = stream::iter(read).buffered(READS).try_collect().await?;
-            // Somebody may have cleaned up.
-            let found: Vec<Closed> = read.into_iter().flatten().collect();
-            if is_over || !found.is_empty() {
-                return Ok(found);
+        let (mut found, bytes) = (Vec::new(), AtomicUsize::new(0));
+        while found.is_empty() {
+            let more = self.next_places(limit.saturating_sub(self.unread.len())).await?;
+            self.unread.extend(more);
+            if self.unread.is_empty() {
+                break;
+            }
+            let store = self.store;
+            let names: Vec<_> =
+                self.unread.iter().take(limit).map(|place| format!("{}{place}", self.directory)).collect();
+            let names = names.into_iter().take_while(|_| bytes.load(Ordering::Relaxed) < NEXT_BYTES_MAX);
+            let reads = names.map(|name| async move { store.read(&name, 0..INFO_BYTES_MAX).await });
+            let mut parts = stream::iter(reads).buffered(READS);
+            while let Some(part) = parts.try_next().await? {
+                let place = self.unread.pop_front().expect("one for each read");
+                // Somebody may have cleaned up.
+                let Some(Part { bytes: info, .. }) = part else { continue };
+                bytes.fetch_add(info.len(), Ordering::Relaxed);
+                found.push(Closed { place, info });
             }
         }
+        Ok(found)
     }
 
     async fn next_places(&mut self, limit: usize) -> Result<Vec<String>, StoreError> {
@@ -176,6 +187,22 @@ mod tests {
     async fn the_newest_come_first_whatever_the_store() {
         check(archive(MemoryStore::default())).await;
         check(in_directory(&tempfile::tempdir().expect("a directory"))).await;
+    }
+
+    #[tokio::test]
+    async fn large_ones_come_a_few_at_a_time() {
+        let archive = archive(MemoryStore::default());
+        for number in 0..100 {
+            let info = vec![number; NEXT_BYTES_MAX / 16].into();
+            archive.write_closed("ns", BEGIN + u64::from(number) * HOUR, "run", info).await.expect("written");
+        }
+        let (mut list, mut seen) = (archive.list_closed("ns", "").await.expect("begun"), Vec::new());
+        for (limit, count) in [(90, 15 + READS), (1, 1), (90, 15 + READS), (90, 5), (90, 0)] {
+            let next = list.next(limit).await.expect("listed");
+            assert_eq!(next.len(), count);
+            seen.extend(next.iter().map(|closed| closed.info[0]));
+        }
+        assert_eq!(seen, (0..100).rev().collect::<Vec<_>>());
     }
 
     #[tokio::test]

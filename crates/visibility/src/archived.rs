@@ -1,9 +1,10 @@
 //! Lists of what is in the archive: the same queries, over all that is there, the newest first.
 
 use api::Error;
-use api::internal::{ListArchived, VisibilityResponse};
+use api::internal::ListArchived;
 use archive::{Archives, StoreError};
 use base::CustomAttributes;
+use bytes::Bytes;
 use prost::Message;
 use temporalio_protos::temporal::api::workflow::v1::WorkflowExecutionInfo;
 use temporalio_protos::temporal::api::workflowservice::v1::ListArchivedWorkflowExecutionsResponse;
@@ -28,7 +29,7 @@ pub(crate) async fn list(
     asked: &ListArchived,
     custom: &CustomAttributes,
     deadline: Instant,
-) -> Result<VisibilityResponse, Error> {
+) -> Result<Bytes, Error> {
     if !query.order_by.is_empty() || query.group_by.is_some() {
         let text = "what is archived is listed by close time: ORDER BY and GROUP BY are not supported";
         return Err(Error::InvalidArgument(text.to_owned()));
@@ -81,9 +82,9 @@ pub(crate) async fn list(
     }
 }
 
-fn response(executions: Vec<WorkflowExecutionInfo>, next_page_token: String) -> VisibilityResponse {
+fn response(executions: Vec<WorkflowExecutionInfo>, next_page_token: String) -> Bytes {
     let response = ListArchivedWorkflowExecutionsResponse { executions, next_page_token: next_page_token.into_bytes() };
-    VisibilityResponse { body: response.encode_to_vec().into(), ..VisibilityResponse::default() }
+    response.encode_to_vec().into()
 }
 
 fn bad_token() -> Error {

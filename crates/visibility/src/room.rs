@@ -9,6 +9,7 @@
 
 use std::sync::Arc;
 
+use api::Error;
 use bytes::Bytes;
 use cluster::{Allowance, Claim, Terms};
 
@@ -34,6 +35,13 @@ impl Room {
     /// For a page of any size. It may not be granted yet.
     pub(crate) fn claim(&self) -> Claim {
         self.0.claim(LIST_BYTES, || 1).expect("that is large")
+    }
+
+    /// For a page that cannot be kept small, as that of an archive: only what was read tells its size.
+    pub(crate) async fn in_turn(&self, page: impl Future<Output = Result<Bytes, Error>>) -> Result<Bytes, Error> {
+        let claim = self.claim();
+        claim.decided().await;
+        Ok(self.holding(page.await?, claim))
     }
 
     /// Only a large page keeps its claim.

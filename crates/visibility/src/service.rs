@@ -322,7 +322,8 @@ impl VisibilityService for Service {
         if let Ask::Archived(list) = &ask {
             let page =
                 archived::list((&self.archives, &self.seats), &request.namespace_id, &query, list, &custom, deadline);
-            return until(deadline, page).await;
+            let body = until(deadline, self.room.in_turn(page)).await?;
+            return Ok(VisibilityResponse { body, ..VisibilityResponse::default() });
         }
         let is_whole = request.cells.is_empty();
         let cells = if is_whole { vec![CellRange { start: 0, end: CELLS }] } else { ranges(&request.cells) };

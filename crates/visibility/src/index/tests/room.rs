@@ -1,7 +1,9 @@
-//! Lists with large pages, while others have not left the node.
+//! Lists with large pages, while others have not reached their clients.
 
 use std::pin::pin;
 
+use api::internal::ListArchived;
+use archive::{Archives, MemoryStore};
 use tokio::time::timeout;
 
 use super::*;
@@ -30,6 +32,27 @@ async fn a_large_page_waits_for_room_and_a_small_one_does_not() {
     let (copy, mut second) = (first.to_vec(), pin!(list("one")));
     assert!(timeout(Duration::from_secs(3), &mut second).await.is_err());
     assert!(list("other").await == other);
+    drop(first);
+    assert!(second.await == copy);
+    assert_eq!(began.elapsed().as_secs(), 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_list_of_an_archive_waits_for_room() {
+    let (small, archives) = (Small::new(), Archives::new(vec![("x:".to_owned(), Arc::new(MemoryStore::default()))]));
+    let info = WorkflowExecutionInfo { memo: Some(memo(1_200_000)), ..Default::default() }.encode_to_vec();
+    archives.open("x:").expect("it is there").write_closed("one", 1, "a", info.into()).await.expect("written");
+    let service = Service::new(Arc::clone(&small.rows) as _, small.index.clone(), None);
+    let service = service.with_archives(archives).with_room(2 << 20);
+    let list = async |namespace_id: &str| {
+        let ask = Some(Ask::Archived(ListArchived { uri: "x:".to_owned(), page_size: 10, ..Default::default() }));
+        let request = VisibilityRequest { namespace_id: namespace_id.to_owned(), ask, ..Default::default() };
+        service.call(request, Instant::now() + Duration::from_secs(600)).await.expect("a page").body
+    };
+    let began = Instant::now();
+    let (_empty, first) = (list("other").await, list("one").await);
+    let (copy, mut second) = (first.to_vec(), pin!(list("one")));
+    assert!(timeout(Duration::from_secs(3), &mut second).await.is_err());
     drop(first);
     assert!(second.await == copy);
     assert_eq!(began.elapsed().as_secs(), 3);
