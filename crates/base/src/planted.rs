@@ -100,6 +100,8 @@ defects! {
     ListEdgeTwice,
     /// Who waits for events is not shown all that have come between two of its requests.
     SkipEventsMeanwhile,
+    /// Who reads a history from its end is not shown the event between two pages.
+    SkipEventBackwards,
 }
 
 impl Planted {

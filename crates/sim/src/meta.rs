@@ -49,6 +49,7 @@ const QUICK: &[Planted] = &[
     Planted::JobSignalsTwice,
     Planted::ListEdgeTwice,
     Planted::SkipEventsMeanwhile,
+    Planted::SkipEventBackwards,
 ];
 /// Seeds that have found what the first ones do not: they are tried before the others.
 const HINTS: &[(Planted, u64)] =

@@ -137,7 +137,8 @@ impl Leader {
             return Err(error::invalid_page_token().into());
         }
         let page = self.page_back(&run, end, self.page_events(request.maximum_page_size))?;
-        let token = (page.next > 1).then(|| HistoryPageToken::at(&run, 1, page.next).encode_to_vec());
+        let next = page.next - i64::from(Planted::SkipEventBackwards.is_on());
+        let token = (next > 1).then(|| HistoryPageToken::at(&run, 1, next).encode_to_vec());
         let response =
             GetWorkflowExecutionHistoryReverseResponse { history: None, next_page_token: token.unwrap_or_default() };
         Ok(Answer::body(wire::with_field(&response, wire::HISTORY_OF_PAGE, &page.pieces)))
