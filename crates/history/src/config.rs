@@ -14,7 +14,7 @@ pub struct Config {
     /// Of the node, and not shared out: what large requests may take of all logs together until they are answered. Others
     /// of their kind wait outside of their shards meanwhile.
     pub allowance_bytes: u64,
-    /// Of the node, and not shared out: large answers of reads and updates that have not reached their clients yet, and half as much again for tasks. Further callers wait.
+    /// Of the node, and not shared out: large answers of reads and updates that have not reached their clients yet, and half as much each for tasks and for results of queries. Further callers wait.
     pub answers_bytes_max: usize,
     /// Of the node: large answers, and large runs that were loaded, after which shards let the runtime look at its sockets.
     pub toll_bytes: usize,

@@ -23,6 +23,7 @@ use tokio::task::{JoinError, JoinSet};
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
+use self::query::ResultRoom;
 use crate::answers::{self, AnswerRoom};
 use crate::shard::{self, Answer, Ask, Attempt, Budget, Context, Gates, Input, Link, NamespaceLimits};
 use crate::{Config, ConfigError, error};
@@ -71,6 +72,7 @@ struct Inner {
     shards: RwLock<Vec<Shard>>,
     allowance: Arc<Allowance>,
     answers: AnswerRoom,
+    results: ResultRoom,
     config: Config,
     router: Router,
     namespaces: Namespaces,
@@ -95,11 +97,13 @@ impl Service {
         config.validate()?;
         let (budget, gates) = (Budget::new(&config), Arc::new(Gates::new(&config)));
         let config = config.per_shard(hosted.shards_of_cluster());
-        let [answers, tasks] = [config.answers_bytes_max, config.answers_bytes_max.div_ceil(2)].map(AnswerRoom::new);
+        let half = config.answers_bytes_max.div_ceil(2);
+        let [answers, tasks] = [config.answers_bytes_max, half].map(AnswerRoom::new);
         let inner = Inner {
             shards: RwLock::default(),
             allowance: Allowance::of_log(config.allowance_bytes),
             answers: answers.clone(),
+            results: ResultRoom::new(half),
             config: config.clone(),
             router: router.clone(),
             namespaces: namespaces.clone(),

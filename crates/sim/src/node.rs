@@ -20,6 +20,7 @@ use crate::clock::elapsed;
 use crate::machine::Machine;
 use crate::moves::Moves;
 use crate::net::SimNet;
+use crate::program::is_cramped;
 use crate::record::{Event, Record};
 use crate::run::{FOUNDERS, GRPC_PORT, node_name};
 use crate::shortage::Shortage;
@@ -257,8 +258,8 @@ fn configure(options: &mut Options, seed: u64) {
     if seed % 7 == 2 {
         options.history.allowance_bytes = 1 << 10;
     }
-    // All answers of reads and all tasks are large, and a node has one of each at a time, wherever that is.
-    if seed % 7 == 6 {
+    // An answer counts wherever it is.
+    if is_cramped(seed) {
         (options.history.answers_bytes_max, options.released_bytes_min) = (1, 1);
     }
     // The toll is due after each answer.

@@ -176,6 +176,13 @@ pub(crate) struct Script {
     pub(crate) pauses: [Duration; 4],
     /// Somebody reads [`Script::programs`] all the time while things break.
     pub(crate) is_watched: bool,
+    /// So many more users make each query, at the same moment.
+    pub(crate) query_company: usize,
+}
+
+/// Whether all answers and tasks count as large, and a node has room for one of each kind.
+pub(crate) fn is_cramped(seed: u64) -> bool {
+    seed % 7 == 6
 }
 
 impl Parent {
@@ -212,6 +219,7 @@ impl Script {
         Self {
             programs: (0..WORKFLOWS).map(|index| program(seed, index)).collect(),
             crowd: crowd(seed),
+            query_company: if is_cramped(seed) { 3 } else { 0 },
             parents: (0..PARENTS).map(|index| parent(seed, index)).collect(),
             updated: Updated {
                 workflow_id: "updated".to_owned(),

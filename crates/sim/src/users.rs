@@ -88,7 +88,8 @@ fn stories(script: &Rc<Script>, mut user: impl FnMut() -> User) -> Vec<(String, 
     add("namespaces", Box::pin(user().fills_namespace()));
     add("glimpses", Box::pin(user().glimpses(false)));
     add("archives", Box::pin(user().archives()));
-    add("queries", Box::pin(user().queries()));
+    let company = (0..script.query_company).map(|_| user()).collect();
+    add("queries", Box::pin(user().queries(company)));
     for rival in 0..RIVALS {
         add("updates-with-start", Box::pin(user().updates_with_start(Rc::clone(script), rival)));
     }

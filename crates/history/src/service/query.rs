@@ -7,6 +7,8 @@
 //!    │ sticky queue silent: once more, normal queue only
 //!    └─▶ dispatched through matching ──▶ done
 //! ```
+//! Workers can bring large results faster than callers take them. A query changes nothing, so one whose result finds no room is
+//! asked once more in its turn, like [a read](crate::answers). See `docs/rfd/0074-large-results.md`.
 
 use api::Error;
 use api::internal::matching_response::Response;
@@ -14,6 +16,7 @@ use api::internal::{
     DispatchQuery, DispatchQueryResponse, HistoryRequest, HistoryResponse, MatchingRequest, MatchingResponse,
     matching_request,
 };
+use base::Reached;
 use cluster::bind;
 use prost::Message;
 use temporalio_protos::temporal::api::common::v1::Payloads;
@@ -24,6 +27,7 @@ use temporalio_protos::temporal::api::workflowservice::v1::QueryWorkflowResponse
 use tokio::time::Instant;
 
 use super::{Handle, response, within};
+use crate::answers::{self, AnswerRoom};
 use crate::error;
 use crate::shard::{Answer, Attempt, QueryDispatch, QueryOutcome};
 
@@ -33,18 +37,47 @@ const TRIES_MAX: usize = 100;
 
 const BLOB_TOO_LARGE: &str = "Blob data size exceeds limit.";
 
+/// Of a node, for large results until they have reached their callers.
+pub(super) struct ResultRoom {
+    first: AnswerRoom,
+    /// These count while their workers are asked. In the same room, slow workers would have all other results dropped, too.
+    repeated: AnswerRoom,
+}
+
+impl ResultRoom {
+    pub(super) fn new(bytes_max: usize) -> Self {
+        let [first, repeated] = [bytes_max.div_ceil(2); 2].map(AnswerRoom::new);
+        Self { first, repeated }
+    }
+}
+
 impl Handle {
     pub(super) async fn query(
         &self,
-        request: Box<HistoryRequest>,
+        mut request: Box<HistoryRequest>,
         deadline: Instant,
     ) -> Result<HistoryResponse, Error> {
-        let mut request = request;
+        let ResultRoom { first, repeated } = &self.inner.results;
+        let result = self.ask_worker(&mut request, deadline).await?;
+        let bytes = result.body.len();
+        match first.admit(Answer::Response(result)) {
+            Answer::WaitForRoom(_) => {}
+            admitted => return response(admitted),
+        }
+        Reached::QueryRepeated.note();
+        metrics::QUERIES_REPEATED.add([], 1);
+        let claim = repeated.claim(bytes).expect("it is large in both rooms");
+        within(deadline, claim.decided()).await?;
+        response(answers::holding(Answer::Response(self.ask_worker(&mut request, deadline).await?), claim))
+    }
+
+    /// Leaves `request` bound to the run that was asked.
+    async fn ask_worker(&self, request: &mut HistoryRequest, deadline: Instant) -> Result<HistoryResponse, Error> {
         let mut attempt = Attempt::First;
         for _ in 0..TRIES_MAX {
-            match self.ask(request.clone(), attempt, deadline).await? {
+            match self.ask(Box::new(request.clone()), attempt, deadline).await? {
                 Answer::QueryBuffered { run_id, outcome } => {
-                    bind::to_run(&mut request, &run_id);
+                    bind::to_run(request, &run_id);
                     // The term may end while the query waits; then it is asked anew elsewhere.
                     let outcome = within(deadline, outcome).await?.map_err(|_| Error::NotLeader { hint: None })?;
                     match outcome {
@@ -62,8 +95,8 @@ impl Handle {
                 }
                 Answer::QueryNow(dispatch) => {
                     let is_sticky = dispatch.partition.sticky;
-                    bind::to_run(&mut request, &dispatch.run_id);
-                    match self.dispatch(&request, *dispatch, deadline).await {
+                    bind::to_run(request, &dispatch.run_id);
+                    match self.dispatch(request, *dispatch, deadline).await {
                         Ok(DispatchQueryResponse { answer: Some(answer), .. }) => {
                             match answer.completed_type() {
                                 QueryResultType::Answered => return answered(answer.query_result),

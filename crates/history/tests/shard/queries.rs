@@ -1,6 +1,9 @@
 //! Queries: direct, riding on a task, and refused.
 
 use std::collections::HashMap;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use api::Error;
@@ -11,6 +14,7 @@ use temporalio_protos::temporal::api::enums::v1::{
 };
 use temporalio_protos::temporal::api::query::v1::{WorkflowQuery, WorkflowQueryResult};
 use temporalio_protos::temporal::api::workflowservice::v1 as wf;
+use tokio::time::{Instant, timeout};
 
 use crate::client::{Client, QUEUE, complete_workflow, execution};
 use crate::world::World;
@@ -156,4 +160,46 @@ fn a_large_history_does_not_wait_with_its_query() {
             .answer_queries(|_, task| Some(answer(&task.history.unwrap_or_default().events.len().to_string())));
         assert_eq!(query(client).await.unwrap().query_result, payloads("0"));
     });
+}
+
+#[test]
+fn a_large_result_without_room_is_asked_for_once_more_in_its_turn() {
+    const BYTES: usize = 100_000;
+    let mut world = World::new();
+    // For one that was asked once, and one that was asked twice.
+    world.config.answers_bytes_max = 4 * BYTES;
+    world.live(async |life| {
+        let client = &life.client;
+        client.start("w").await;
+        client.complete(&client.poll_workflow(QUEUE).await, vec![]).await.unwrap();
+        let workers = Arc::new(AtomicUsize::new(0));
+        let asked = || workers.load(Ordering::Relaxed);
+        let answer_with = |bytes| {
+            let workers = Arc::clone(&workers);
+            life.matching.answer_queries(move |_, _| {
+                workers.fetch_add(1, Ordering::Relaxed);
+                Some(answer(&"x".repeat(bytes)))
+            });
+        };
+        let result = async || client.raw("w", Request::Query(request(QueryRejectCondition::None))).await.unwrap().body;
+        answer_with(BYTES);
+        let (first, second) = (result().await, result().await);
+        assert!(first == second && first.len() > BYTES && asked() == 3);
+        let mut third = pin!(result());
+        assert!(timeout(Duration::from_secs(3), &mut third).await.is_err());
+        assert_eq!(asked(), 4);
+
+        let began = Instant::now();
+        answer_with(10);
+        result().await;
+        answer_with(BYTES);
+        drop(first);
+        let _passed = result().await;
+        assert_eq!(asked(), 6, "neither a small one is repeated, nor one that has room while others wait");
+        drop(second);
+        assert!(third.await.len() > BYTES && asked() == 7);
+        assert!(began.elapsed() < Duration::from_secs(1), "nothing has lapsed");
+    });
+    let page = metrics::render_those(|name| name == "perpetuo_shard_queries_repeated");
+    assert!(page.lines().last().and_then(|line| line.rsplit(' ').next()?.parse().ok()) >= Some(2_u32), "{page}");
 }

@@ -3,6 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use temporalio_protos::temporal::api::enums::v1::WorkflowIdConflictPolicy;
 use temporalio_protos::temporal::api::query::v1::WorkflowQuery;
 use temporalio_protos::temporal::api::workflowservice::v1 as wf;
@@ -25,7 +26,7 @@ const WORKERS_ARE_BACK: Duration = CHAOS.saturating_add(POLL_TIMEOUT).saturating
 impl User {
     /// A query sees every signal that was acknowledged before it: with a workflow task that is to come, without one, and
     /// when the run has closed.
-    pub(super) async fn queries(mut self) {
+    pub(super) async fn queries(mut self, mut company: Vec<Self>) {
         self.start(QUERIED, WAITING, 0).await;
         let mut signals = 0;
         while elapsed() < CHAOS {
@@ -33,7 +34,7 @@ impl User {
             signals += 1;
             self.query(signals).await;
             tokio::time::sleep(OBSERVE_PAUSE).await;
-            self.query(signals).await;
+            join_all(company.iter_mut().chain([&mut self]).map(|user| user.query(signals))).await;
         }
         self.signal(QUERIED, FINISH).await;
         self.query(signals + 1).await;
