@@ -125,12 +125,13 @@ async def measure(server: Node | Cluster, row: str, at_once: int) -> dict:
 
 
 @contextlib.contextmanager
-def started(binary: str, nodes: str) -> Iterator[Node | Cluster]:
+def started(binary: str, nodes: str, *options: str) -> Iterator[Node | Cluster]:
+    """`options` are for a node that is alone."""
     if nodes:
         with Cluster(binary, int(nodes), {"PERPETUO_LIMITS__IN_FLIGHT_SIZE": BUDGET[1]}) as cluster:
             yield cluster
     else:
-        with tempfile.TemporaryDirectory(prefix="perpetuo-fleets-") as data, Node(binary, data=data, options=BUDGET) as node:
+        with tempfile.TemporaryDirectory(prefix="perpetuo-fleets-") as data, Node(binary, data=data, options=BUDGET + options) as node:
             yield node
 
 

@@ -90,6 +90,8 @@ pub(crate) enum Part {
     Callers,
     /// Very many workers that ask for large tasks at once.
     Fleets,
+    /// Very many callers that take large results and JSON slowly.
+    Results,
     /// Long or large histories, read from either end.
     Pages,
     /// A reset to the first of many runs, beside other calls.
@@ -165,6 +167,7 @@ pub(crate) fn bench(parts: &[Part], pairs: u32, binary: Option<PathBuf>) -> Resu
                 | Part::Callers
                 | Part::Chains
                 | Part::Fleets
+                | Part::Results
                 | Part::EveryCall
                 | Part::Lookups
                 | Part::Searchers
@@ -240,6 +243,7 @@ fn prepare(part: Part, binary: &Path) -> Result<(&'static str, Option<OsString>)
         Part::Crowds => ("crowds.py", None),
         Part::Callers => ("callers.py", None),
         Part::Fleets => ("fleets.py", None),
+        Part::Results => ("results.py", None),
         Part::Pages => ("pages.py", None),
         Part::Chains => ("chains.py", None),
         Part::Searches => ("searches.py", None),
