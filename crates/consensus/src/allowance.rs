@@ -148,6 +148,15 @@ impl Claim {
         *self.is_granted.borrow()
     }
 
+    /// What it was granted for has turned out to have so many.
+    pub fn correct(&self, bytes: usize) {
+        let mut claims = self.of.lock();
+        let Some((counted, _)) = claims.granted.get_mut(&self.number) else { return };
+        let before = std::mem::replace(counted, bytes as u64);
+        claims.granted_bytes = claims.granted_bytes - before + bytes as u64;
+        self.of.grant(&mut claims);
+    }
+
     /// Resolves when it is granted, or dropped.
     pub fn decided(&self) -> impl Future<Output = ()> + use<> {
         let (allowance, mut is_granted) = (Arc::clone(&self.of), self.is_granted.clone());
@@ -192,5 +201,19 @@ mod tests {
         assert!(allowance.is_short());
         tokio::time::sleep(LAPSES_AFTER).await;
         assert!(!allowance.is_short(), "although nobody has waited for that");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_claim_counts_as_it_was_corrected() {
+        let allowance = Allowance::new(Terms::of_answers(100, 1));
+        let claim = |bytes| allowance.claim(bytes, || 1).unwrap();
+        let first = claim(10);
+        first.correct(100);
+        let second = claim(99);
+        assert!(!second.is_granted());
+        first.correct(1);
+        assert!(second.is_granted() && allowance.is_short());
+        drop(first);
+        assert!(!allowance.is_short());
     }
 }

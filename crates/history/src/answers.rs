@@ -55,7 +55,9 @@ impl AnswerRoom {
     }
 }
 
+/// One that was made once more need not be as large as the first, for which the claim was made.
 pub(crate) fn holding(mut answer: Answer, claim: Claim) -> Answer {
+    claim.correct(answer.bytes());
     match &mut answer {
         Answer::Response(response) => response.body = api::tied(std::mem::take(&mut response.body), claim),
         Answer::Update(wait) if matches!(wait.now, Progress::Completed(_)) => wait.claim = Some(claim),

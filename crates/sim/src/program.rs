@@ -176,7 +176,7 @@ pub(crate) struct Script {
     pub(crate) pauses: [Duration; 4],
     /// Somebody reads [`Script::programs`] all the time while things break.
     pub(crate) is_watched: bool,
-    /// So many more users make each query, at the same moment.
+    /// So many more users make every second query, at the same moment.
     pub(crate) query_company: usize,
 }
 

@@ -8,20 +8,21 @@
 //! ```
 //! See `docs/rfd/0073-large-tasks.md`.
 
+use api::internal::HistoryRequest;
 use api::internal::history_request::Request;
 use consensus::Claim;
 use execution::workflow::{Command, Reply, State};
 use prost::Message as _;
 
 use super::events::Begin;
-use super::input::{Answer, Ask, Attempt};
+use super::input::{Answer, Attempt};
 use super::leader::{Fault, Leader};
 use super::worker::run_of;
 use super::{activity, worker};
 use crate::run::RunKey;
 
 /// Whether its answer may have a task. Only those of polls can wait; the others are counted.
-fn gives_task(request: &Request) -> bool {
+pub(super) fn gives_task(request: &Request) -> bool {
     matches!(
         request,
         Request::StartWorkflowTask(_)
@@ -32,16 +33,12 @@ fn gives_task(request: &Request) -> bool {
 }
 
 impl Leader {
-    /// A task that goes with the answer has room. Who asks again has brought that along.
-    pub(super) fn answer(&mut self, Ask { request, attempt, .. }: Ask) -> Result<Answer, Fault> {
-        let Some(asked) = request.request.as_ref().filter(|asked| attempt == Attempt::First && gives_task(asked))
-        else {
-            return self.answer_now(*request, attempt);
-        };
-        if let Some(claim) = self.line_for_task(asked)? {
+    /// A task that goes with the answer has room.
+    pub(super) fn answer_with_task(&mut self, request: Box<HistoryRequest>) -> Result<Answer, Fault> {
+        if let Some(claim) = self.line_for_task(request.request.as_ref())? {
             return Ok(Answer::WaitToBegin(claim, request));
         }
-        let mut answer = self.answer_now(*request, attempt)?;
+        let mut answer = self.answer_now(*request, Attempt::First)?;
         if let Answer::Response(response) = &mut answer {
             response.body = self.context.tasks.counted(std::mem::take(&mut response.body));
         }
@@ -49,12 +46,12 @@ impl Leader {
     }
 
     /// The place in line of a poll that cannot have its task yet. Nothing has changed then.
-    fn line_for_task(&mut self, request: &Request) -> Result<Option<Claim>, Fault> {
+    fn line_for_task(&mut self, request: Option<&Request>) -> Result<Option<Claim>, Fault> {
         let (run, command) = match request {
-            Request::StartWorkflowTask(start) if self.context.tasks.is_short() => {
+            Some(Request::StartWorkflowTask(start)) if self.context.tasks.is_short() => {
                 (start.task.as_ref().map(run_of), worker::start_of(start.clone()))
             }
-            Request::StartActivityTask(start) if self.context.tasks.is_short() => {
+            Some(Request::StartActivityTask(start)) if self.context.tasks.is_short() => {
                 (start.task.as_ref().map(run_of), activity::start_of(start.clone()))
             }
             _ => return Ok(None),

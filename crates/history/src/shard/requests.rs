@@ -7,7 +7,8 @@ use api::internal::history_request::Request;
 use base::Sight;
 use temporalio_protos::temporal::api::common::v1::WorkflowExecution;
 
-use super::input::{Answer, Attempt};
+use super::input::{Answer, Ask, Attempt};
+use super::large_tasks::gives_task;
 use super::leader::{Fault, Leader};
 use crate::error;
 use crate::run::WorkflowKey;
@@ -62,6 +63,15 @@ pub(crate) fn waits_for_room(request: &Request) -> bool {
 }
 
 impl Leader {
+    /// The way in for every request. Who asks again has brought room for its task along.
+    pub(super) fn answer(&mut self, Ask { request, attempt, .. }: Ask) -> Result<Answer, Fault> {
+        if attempt == Attempt::First && request.request.as_ref().is_some_and(gives_task) {
+            self.answer_with_task(request)
+        } else {
+            self.answer_now(*request, attempt)
+        }
+    }
+
     pub(super) fn answer_now(&mut self, request: HistoryRequest, attempt: Attempt) -> Result<Answer, Fault> {
         let sight = request.sight();
         let HistoryRequest { namespace_id, namespace, request, can_bind, .. } = request;

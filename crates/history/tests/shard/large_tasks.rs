@@ -98,9 +98,7 @@ fn a_workflow_task_does_not_begin_while_it_waits_and_is_counted_then() {
         drop(kept);
         assert_has_the_room(life, timeout(Duration::from_secs(1), second).await.unwrap()).await;
     });
-    // Other tests of this process count, too.
-    let page = metrics::render_those(|name| name == "perpetuo_shard_tasks_in_line");
-    assert!(page.lines().last().and_then(|line| line.rsplit(' ').next()?.parse().ok()) >= Some(2_u32), "{page}");
+    assert!(crate::counted("perpetuo_shard_tasks_in_line") >= 2);
 }
 
 #[test]

@@ -100,10 +100,7 @@ fn starts_share_their_commits_only_while_workers_lag() {
         assert!(together * 5 < alone * 2, "{kind:?}: {together} syncs, and {alone} without a lag");
         assert!(slowest <= MILLI * 64 + 5 * SLOW, "{kind:?}: {slowest:?}");
     }
-    // Other tests of this process count, too.
-    let page = metrics::render_those(|name| name == "perpetuo_shard_lingered_starts");
-    let counted = page.lines().last().and_then(|line| line.rsplit(' ').next()?.parse::<u32>().ok());
-    assert!(counted >= Some(2 * (STARTS - 1)), "{page}");
+    assert!(crate::counted("perpetuo_shard_lingered_starts") >= 2 * (STARTS - 1));
 }
 
 #[test]

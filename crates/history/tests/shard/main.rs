@@ -41,3 +41,9 @@ mod tokens;
 mod toll;
 mod updates;
 mod workflows;
+
+/// What a counter without labels has come to. Other tests of this process count, too.
+fn counted(metric: &str) -> u32 {
+    let page = metrics::render_those(|name| name == metric);
+    page.lines().last().and_then(|line| line.rsplit(' ').next()?.parse().ok()).unwrap_or(0)
+}

@@ -196,10 +196,16 @@ fn a_large_result_without_room_is_asked_for_once_more_in_its_turn() {
         drop(first);
         let _passed = result().await;
         assert_eq!(asked(), 6, "neither a small one is repeated, nor one that has room while others wait");
+        answer_with(BYTES / 2);
         drop(second);
-        assert!(third.await.len() > BYTES && asked() == 7);
-        assert!(began.elapsed() < Duration::from_secs(1), "nothing has lapsed");
+        let third = third.await;
+        assert!(third.len() < BYTES && asked() == 7);
+        let _fourth = result().await;
+        assert_eq!(asked(), 9);
+        assert!(
+            began.elapsed() < Duration::from_secs(1),
+            "nothing has lapsed: the third counts with what it has become"
+        );
     });
-    let page = metrics::render_those(|name| name == "perpetuo_shard_queries_repeated");
-    assert!(page.lines().last().and_then(|line| line.rsplit(' ').next()?.parse().ok()) >= Some(2_u32), "{page}");
+    assert!(crate::counted("perpetuo_shard_queries_repeated") >= 2);
 }
