@@ -99,9 +99,12 @@ async fn a_large_answer_is_counted_until_the_other_node_lets_go_of_it_or_is_gone
 
 #[tokio::test]
 async fn but_not_for_ever() {
-    let cluster = pair_with(2, |config| config.kept_max = Duration::from_millis(20)).await;
+    const KEPT_MAX: Duration = Duration::from_millis(500);
+    let cluster = pair_with(2, |config| config.kept_max = KEPT_MAX).await;
+    let asked = tokio::time::Instant::now();
     let _answer = large_answer(&cluster).await;
     until("the answer to go", || Arc::strong_count(&cluster.at(2).matching.claim) == 1).await;
+    assert!(asked.elapsed() >= KEPT_MAX, "it has gone before it lapsed");
 }
 
 #[tokio::test]
