@@ -2,7 +2,7 @@
 
 use api::Error;
 use api::internal::ListArchived;
-use archive::{Archives, StoreError};
+use archive::{Archive, Archives, StoreError};
 use base::CustomAttributes;
 use bytes::Bytes;
 use prost::Message;
@@ -21,29 +21,42 @@ const READ: usize = 256;
 /// A page that finds little ends this long before its caller gives up, and goes on with the next one.
 const MARGIN: Duration = Duration::from_secs(2);
 
+/// Where a page begins.
+pub(crate) struct Place {
+    archive: Archive,
+    after: String,
+}
+
+impl Place {
+    /// Reads nothing, so that a list which cannot be answered need not wait for its turn.
+    pub(crate) fn of(archives: &Archives, query: &Query, asked: &ListArchived) -> Result<Self, Error> {
+        if !query.order_by.is_empty() || query.group_by.is_some() {
+            let text = "what is archived is listed by close time: ORDER BY and GROUP BY are not supported";
+            return Err(Error::InvalidArgument(text.to_owned()));
+        }
+        let archive = archives.open(&asked.uri).ok_or_else(|| {
+            Error::Unavailable(format!("this node has no access to the archive in {}", asked.uri)) //
+        })?;
+        let mut after = String::from_utf8(asked.next_page_token.to_vec()).map_err(|_| bad_token())?;
+        if after.is_empty()
+            && let (_, Some(latest)) = query.filter.closed_between()
+        {
+            after = archive::place_of(u64::try_from(latest.max(0)).unwrap_or(u64::MAX));
+        }
+        Ok(Self { archive, after })
+    }
+}
+
 /// One page. It may have fewer executions than were asked for, or none, and a next page all the same.
 pub(crate) async fn list(
-    (archives, seats): (&Archives, &Seats),
+    (Place { archive, mut after }, seats): (Place, &Seats),
     namespace_id: &str,
     query: &Query,
     asked: &ListArchived,
     custom: &CustomAttributes,
     deadline: Instant,
 ) -> Result<Bytes, Error> {
-    if !query.order_by.is_empty() || query.group_by.is_some() {
-        let text = "what is archived is listed by close time: ORDER BY and GROUP BY are not supported";
-        return Err(Error::InvalidArgument(text.to_owned()));
-    }
-    let archive = archives.open(&asked.uri).ok_or_else(|| {
-        Error::Unavailable(format!("this node has no access to the archive in {}", asked.uri)) //
-    })?;
-    let (earliest, latest) = query.filter.closed_between();
-    let mut after = String::from_utf8(asked.next_page_token.to_vec()).map_err(|_| bad_token())?;
-    if after.is_empty()
-        && let Some(latest) = latest
-    {
-        after = archive::place_of(u64::try_from(latest.max(0)).unwrap_or(u64::MAX));
-    }
+    let (earliest, _) = query.filter.closed_between();
     let size = usize::try_from(asked.page_size).unwrap_or(usize::MAX).max(1);
     let (mut executions, mut bytes) = (Vec::new(), 0);
     let mut list = archive.list_closed(namespace_id, &after).await.map_err(unavailable)?;

@@ -49,6 +49,8 @@ pub struct Service {
     router: Option<Router>,
     archives: Archives,
     room: Room,
+    /// Apart, since an archive may hang.
+    archive_room: Room,
     seats: Seats,
 }
 
@@ -66,7 +68,8 @@ struct Asked {
 impl Service {
     #[must_use]
     pub fn new(rows: Arc<dyn Rows>, index: Index, router: Option<Router>) -> Self {
-        Self { rows, index, router, archives: Archives::default(), room: Room::new(usize::MAX), seats: Seats::new() }
+        let [room, archive_room] = [usize::MAX; 2].map(Room::new);
+        Self { rows, index, router, archives: Archives::default(), room, archive_room, seats: Seats::new() }
     }
 
     /// Lists what is in these, too.
@@ -75,10 +78,10 @@ impl Service {
         Self { archives, ..self }
     }
 
-    /// Large pages wait while others with so many bytes have not left the node. Without this none does.
+    /// Large pages wait while others with so many bytes have not reached their clients; those of archives have as many again. Without this none does.
     #[must_use]
     pub fn with_room(self, bytes_max: usize) -> Self {
-        Self { room: Room::new(bytes_max), ..self }
+        Self { room: Room::new(bytes_max), archive_room: Room::new(bytes_max), ..self }
     }
 
     /// The public response to a list, see [`crate::room`].
@@ -320,9 +323,9 @@ impl VisibilityService for Service {
             Query::parse(&request.query, &custom).map_err(|error| Error::InvalidArgument(error.to_string()))?
         };
         if let Ask::Archived(list) = &ask {
-            let page =
-                archived::list((&self.archives, &self.seats), &request.namespace_id, &query, list, &custom, deadline);
-            let body = until(deadline, self.room.in_turn(page)).await?;
+            let place = archived::Place::of(&self.archives, &query, list)?;
+            let page = archived::list((place, &self.seats), &request.namespace_id, &query, list, &custom, deadline);
+            let body = until(deadline, self.archive_room.in_turn(page)).await?;
             return Ok(VisibilityResponse { body, ..VisibilityResponse::default() });
         }
         let is_whole = request.cells.is_empty();
