@@ -9,6 +9,7 @@ queries     each gets a result of 1.9 MB
 queries-3   the same through one of three nodes with 8 shards; the memory is of the node that takes most
 fast        the same on one node, and the callers have no limit either
 json        each gets a history of 1.9 MB from the HTTP API
+errors      each query fails with a stack trace of 1.9 MB; they come by the HTTP API, since the SDK takes no such headers
 """
 
 import asyncio
@@ -70,14 +71,15 @@ async def slow_line(address: str) -> AsyncIterator[str]:
         yield f"127.0.0.1:{line.sockets[0].getsockname()[1]}"
 
 
-async def queries(worker: Fleet, address: str, at_once: int) -> dict:
-    service, answers = (await client_of(address)).workflow_service, 0
+@contextlib.asynccontextmanager
+async def answering(worker: Fleet, **outcome) -> AsyncIterator[dict]:
+    """The worker answers all queries so. What is yielded has its figure in the end."""
+    told, answers = {}, 0
 
     async def work(_: int) -> None:
         nonlocal answers
         while True:
-            token = (await worker.take()).task_token
-            answer = wf.RespondQueryTaskCompletedRequest(namespace="default", task_token=token, completed_type="QUERY_RESULT_TYPE_ANSWERED", query_result=LARGE)
+            answer = wf.RespondQueryTaskCompletedRequest(namespace="default", task_token=(await worker.take()).task_token, **outcome)
             answers += 1
             try:
                 await worker.service.respond_query_task_completed(answer)
@@ -85,28 +87,58 @@ async def queries(worker: Fleet, address: str, at_once: int) -> dict:
                 # A query that is withdrawn is asked again, or its caller fails.
                 assert error.status == RPCStatusCode.NOT_FOUND, error
 
+    working = asyncio.ensure_future(for_all(FEW, work, FEW))
+    yield told
+    working.cancel()
+    with contextlib.suppress(asyncio.CancelledError):
+        await working
+    told["answers of the worker, each"] = answers / CALLS
+
+
+async def by_http(address: str, verb: str, path: str, status: int) -> bytes:
+    """Of the one workflow."""
+    answer, ask = await asyncio.open_connection(*address.split(":"))
+    with contextlib.closing(ask):
+        ask.write(f"{verb} /api/v1/namespaces/default/workflows/0/{path} HTTP/1.1\r\nhost: x\r\ngrpc-timeout: 60S\r\nconnection: close\r\n\r\n".encode())
+        assert (head := await answer.readline()).startswith(b"HTTP/1.1 %d" % status), head
+        return await answer.read()
+
+
+async def queries(worker: Fleet, address: str, at_once: int) -> dict:
+    service = (await client_of(address)).workflow_service
+
     async def ask(_: int) -> None:
         query = wf.QueryWorkflowRequest(namespace="default", execution={"workflow_id": "0"}, query={"query_type": NAME})
         assert len((await service.query_workflow(query, timeout=timedelta(minutes=1))).query_result.payloads[0].data) == RESULT_BYTES
 
-    working = asyncio.ensure_future(for_all(FEW, work, FEW))
-    await for_all(at_once, ask, CALLS)
-    working.cancel()
-    with contextlib.suppress(asyncio.CancelledError):
-        await working
-    return {"answers of the worker, each": answers / CALLS}
+    async with answering(worker, completed_type="QUERY_RESULT_TYPE_ANSWERED", query_result=LARGE) as told:
+        await for_all(at_once, ask, CALLS)
+    return told
+
+
+async def errors(worker: Fleet, address: str, at_once: int) -> dict:
+    whole = 0
+
+    async def ask(_: int) -> None:
+        nonlocal whole
+        answer = await by_http(address, "POST", f"query/{NAME}", 400)
+        assert b"QueryFailedFailure" in answer, answer[:500]
+        whole += len(answer) > RESULT_BYTES
+
+    async with answering(worker, completed_type="QUERY_RESULT_TYPE_FAILED", error_message="bad", failure={"stack_trace": "x" * RESULT_BYTES}):
+        await for_all(at_once, ask, CALLS)
+    return {"with their failure": whole}
 
 
 async def histories(_: Fleet, address: str, at_once: int) -> dict:
     async def read(_: int) -> None:
-        answer, ask = await asyncio.open_connection(*address.split(":"))
-        with contextlib.closing(ask):
-            ask.write(b"GET /api/v1/namespaces/default/workflows/0/history HTTP/1.1\r\nhost: x\r\ngrpc-timeout: 60S\r\nconnection: close\r\n\r\n")
-            assert (head := await answer.readline()).startswith(b"HTTP/1.1 200"), head
-            assert len(await answer.read()) > RESULT_BYTES
+        assert len(await by_http(address, "GET", "history", 200)) > RESULT_BYTES
 
     await for_all(at_once, read, CALLS)
     return {}
+
+
+BY_HTTP = {"json": histories, "errors": errors}
 
 
 async def measure(server: Node | Cluster, row: str, address: str, at_once: int) -> dict:
@@ -118,7 +150,7 @@ async def measure(server: Node | Cluster, row: str, address: str, at_once: int) 
         forget_peak(pid)
     cpu, resident, begun = cpu_seconds(pids), {pid: resident_bytes(pid) for pid in pids}, time.monotonic()
     async with contextlib.nullcontext(address) if row == "fast" else slow_line(address) as address:
-        told = await (histories if row == "json" else queries)(worker, address, at_once)
+        told = await BY_HTTP.get(row, queries)(worker, address, at_once)
     more = max(peak_bytes(pid) - resident[pid] for pid in pids)
     return dict(zip(FIGURES, (time.monotonic() - begun, cpu_seconds(pids) - cpu, more / 1e6))) | told
 
@@ -129,11 +161,11 @@ def run(binary: str, row: str, at_once: int) -> dict:
     with started(new_copy(binary), nodes, "--listen.http", http) as server:
         # Until the shards have leaders.
         settle(server.pids)
-        return asyncio.run(measure(server, row, http if row == "json" else server.addresses[0], at_once))
+        return asyncio.run(measure(server, row, http if row in BY_HTTP else server.addresses[0], at_once))
 
 
 def main() -> None:
-    binary, pairs, before, rows = command_line(__doc__, ["queries", "queries-3", "fast", "json"])
+    binary, pairs, before, rows = command_line(__doc__, ["queries", "queries-3", "fast", *BY_HTTP])
     for row in rows:
         name, other = ("before", (before, row, CALLS)) if before else (f"{FEW} calls", (binary, row, FEW))
         tell(take_turns(pairs, partial(run, binary, row, CALLS), partial(run, *other)), row, name)

@@ -25,5 +25,7 @@ pub use ::footprint::DEPTH_MAX;
 pub use error::Error;
 pub use method::{DESCRIPTORS, HTTP_RULES, HttpRule, METHODS, Method, OPENAPI_V2_GZIP, OPENAPI_V3_GZIP};
 pub use raw::Raw;
-pub use status::{MESSAGE_BYTES_MAX, RESOURCE_EXHAUSTED_CAUSE_HEADER, RESOURCE_EXHAUSTED_SCOPE_HEADER, message_hash};
+pub use status::{
+    MESSAGE_BYTES_MAX, RESOURCE_EXHAUSTED_CAUSE_HEADER, RESOURCE_EXHAUSTED_SCOPE_HEADER, message_hash, shortened,
+};
 pub use tied::{LARGE_ANSWER_BYTES_MIN, Ties, in_place_of, tied, untie};

@@ -121,7 +121,7 @@ impl Error {
         match self {
             Self::NotLeader { .. } => "shard unavailable, please backoff and retry".to_owned(),
             Self::Internal(text) => format!("{MASK} ({})", message_hash(text)),
-            other => truncated(other.to_string()),
+            other => truncated(other.to_string(), MESSAGE_BYTES_MAX),
         }
     }
 }
@@ -140,6 +140,40 @@ impl From<&Error> for Status {
 impl From<Error> for Status {
     fn from(error: Error) -> Self {
         Self::from(&error)
+    }
+}
+
+/// The same code and kinds of details, by which SDKs decide, but no failure of a query and no text that is longer.
+#[must_use]
+pub fn shortened(status: &Status, text_bytes_max: usize) -> Status {
+    let message = truncated(status.message().to_owned(), text_bytes_max);
+    let mut whole = rpc::Status::decode(status.details()).unwrap_or_default();
+    if !whole.details.is_empty() {
+        whole.message.clone_from(&message);
+        shorten(&mut whole.details, text_bytes_max);
+    }
+    Status::with_details_and_metadata(status.code(), message, whole.encode_to_vec().into(), status.metadata().clone())
+}
+
+fn shorten(details: &mut [prost_types::Any], text_bytes_max: usize) {
+    let cut = |text: &mut String| *text = truncated(std::mem::take(text), text_bytes_max);
+    for detail in details {
+        change(detail, |failed: &mut QueryFailedFailure| failed.failure = None);
+        change(detail, |missing: &mut NamespaceNotFoundFailure| cut(&mut missing.namespace));
+        change(detail, |multi: &mut MultiOperationExecutionFailure| {
+            for operation in &mut multi.statuses {
+                cut(&mut operation.message);
+                shorten(&mut operation.details, text_bytes_max);
+            }
+        });
+    }
+}
+
+/// If it is of that kind.
+fn change<M: Message + Name + Default>(detail: &mut prost_types::Any, edit: impl FnOnce(&mut M)) {
+    if let Ok(mut message) = detail.to_msg() {
+        edit(&mut message);
+        *detail = any(&message);
     }
 }
 
@@ -190,9 +224,9 @@ fn decoded_failure(failure: &[u8]) -> Option<Failure> {
     if failure.is_empty() { None } else { Failure::decode(failure).ok() }
 }
 
-fn truncated(mut message: String) -> String {
-    if message.len() > MESSAGE_BYTES_MAX {
-        let mut end = MESSAGE_BYTES_MAX - TRUNCATED_SUFFIX.len();
+fn truncated(mut message: String, bytes_max: usize) -> String {
+    if message.len() > bytes_max {
+        let mut end = bytes_max.saturating_sub(TRUNCATED_SUFFIX.len());
         while !message.is_char_boundary(end) {
             end -= 1;
         }

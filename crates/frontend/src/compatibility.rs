@@ -80,7 +80,11 @@ pub const TABLE: &[Row] = &[
         State::Complete,
         "A start and an update, as on the official server. As StartWorkflowExecution.",
     ),
-    ("QueryWorkflow", State::Complete, ""),
+    (
+        "QueryWorkflow",
+        State::Complete,
+        "While callers are slow to take large results, a worker may be asked twice for one; the second answer counts.",
+    ),
     ("RespondQueryTaskCompleted", State::Complete, ""),
     (
         "PollWorkflowTaskQueue",
@@ -167,7 +171,8 @@ pub const TABLE: &[Row] = &[
     (
         "ListArchivedWorkflowExecutions",
         State::Complete,
-        "By close time, the newest first, with the queries of other lists but ORDER BY. A page may have fewer executions than were asked for.",
+        "By close time, the newest first, with the queries of other lists but ORDER BY. A page may have fewer executions than were asked for. \
+         A node reads only so many of these lists at once; the others wait.",
     ),
     ("GetSearchAttributes", State::Complete, ""),
     (
@@ -254,6 +259,9 @@ pub fn document() -> String {
          `limits.in-flight-size`; so does a shorter one that takes 1 MiB more when it is decoded. SDKs repeat it.\n\
          Of two calls that are under way at once, a small one may pass a large one. Pages\n\
          end by their bytes, too, and then have fewer entries than were asked for: of histories at 2 MiB, of lists at 8 MiB.\n\n\
+         An error that is longer than the headers which its client takes comes without the failure of a query, and with its texts cut\n\
+         as far as need be; the official server resets the stream. Failures of 32 KiB or more are left out in a flood of them, too\n\
+         ([why](rfd/0075-large-errors.md)).\n\n\
          SDKs that are built on sdk-core are not shown speculative and transient workflow tasks when they read a history, and an update\n\
          that a worker may have overlooked is sent again ([why](rfd/0046-previews.md)). The first workflow task of a run is written even if it\n\
          only rejects updates, since such a worker cannot be told to forget it. So an update that comes during a start delay or a\n\

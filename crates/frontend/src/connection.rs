@@ -28,8 +28,9 @@ use tokio::time::{Instant, Sleep, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::Config;
+use crate::greeting::{Greeting, Overheard};
 use crate::output::Output;
-use crate::stream::{self, Shared, Weight};
+use crate::stream::{self, Caller, Shared, Weight};
 
 /// What one stream of a connection may have in flight before it must wait.
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
@@ -53,7 +54,8 @@ enum Broken {
 
 struct Connection {
     shared: Arc<Shared>,
-    http2: h2::server::Connection<Output<Box<dyn Io>>, Bytes>,
+    http2: h2::server::Connection<Output<Overheard<Box<dyn Io>>>, Bytes>,
+    greeting: Greeting,
     /// One that panics ends alone, as it would in a task.
     calls: FuturesUnordered<CatchUnwind<AssertUnwindSafe<prefetch::OnWake<dyn Future<Output = ()> + Send>>>>,
     keepalive: Keepalive,
@@ -80,7 +82,7 @@ pub(crate) async fn serve(io: Box<dyn Io>, shared: Arc<Shared>, shutdown: Cancel
 
 async fn run(io: Box<dyn Io>, shared: &Arc<Shared>, shutdown: &CancellationToken) -> Result<(), Broken> {
     let (config, parting) = (shared.service.config(), shared.service.parting());
-    let old = sleep(config.connection_age_max);
+    let (old, greeting) = (sleep(config.connection_age_max), Greeting::default());
     let handshake = h2::server::Builder::new()
         .initial_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
@@ -91,10 +93,11 @@ async fn run(io: Box<dyn Io>, shared: &Arc<Shared>, shutdown: &CancellationToken
         // What still comes for a refused request is ignored only while its stream is remembered; later it counts against the client.
         .max_concurrent_reset_streams(config.streams_per_connection_max as usize)
         .reset_stream_duration(REFUSED_REMEMBERED)
-        .handshake(Output::new(io));
+        .handshake(Output::new(greeting.of(io)));
     let mut http2 = timeout(config.keepalive_interval, handshake).await.map_err(|_| Broken::Silent)??;
     let keepalive = Keepalive::new(http2.ping_pong().expect("taken once"), config);
-    let mut connection = Connection { shared: Arc::clone(shared), http2, calls: FuturesUnordered::new(), keepalive };
+    let calls = FuturesUnordered::new();
+    let mut connection = Connection { shared: Arc::clone(shared), http2, greeting, calls, keepalive };
     // In a set it has a waker of its own, and is not looked at whenever a call goes on.
     let mut leave = FuturesUnordered::from_iter([async {
         tokio::select! {
@@ -118,8 +121,9 @@ impl Connection {
         self.poll_calls(ctx);
         let mut came = 0;
         while let Poll::Ready(accepted) = self.http2.poll_accept(ctx) {
-            let Some((request, caller)) = accepted.transpose()? else { return Poll::Ready(Ok(())) };
+            let Some((request, answer)) = accepted.transpose()? else { return Poll::Ready(Ok(())) };
             came += 1;
+            let caller = Caller { answer, headers_bytes_max: self.greeting.headers_bytes_max() };
             match stream::begin(&self.shared, request, caller) {
                 (Weight::Light, call) if came <= CALLS_PER_TURN_MAX => {
                     self.calls.push(AssertUnwindSafe(prefetch::on_wake(call)).catch_unwind());

@@ -18,6 +18,7 @@ use crate::about::About;
 use crate::call::{Call, Handler, State, failed};
 use crate::client::{self, Client};
 use crate::counted::{self, Series};
+use crate::large_errors::Ration;
 use crate::limiter::Limiter;
 use crate::ops::Ops;
 use crate::parting::Parting;
@@ -59,6 +60,7 @@ struct Inner {
     paths: foldhash::HashMap<&'static str, Route>,
     endpoints: Vec<Endpoint>,
     ops: Ops,
+    errors: Ration,
     /// Whether `serve` was called.
     serving: AtomicBool,
     /// Whether new clients are to come here.
@@ -71,6 +73,7 @@ impl Service {
     #[must_use]
     pub fn new(config: Config, backend: Arc<dyn Backend>, clock: Arc<dyn Clock>, entropy: Arc<dyn Entropy>) -> Self {
         let (parting, limiter) = (Parting::default(), Limiter::default());
+        let errors = Ration::new(config.in_flight_bytes_max / 4);
         let state = State { config, backend, clock, entropy, parting, limiter };
         Self {
             inner: Arc::new(Inner {
@@ -78,6 +81,7 @@ impl Service {
                 paths: METHODS.iter().enumerate().map(|(index, method)| (method.path, Route(index))).collect(),
                 endpoints: METHODS.iter().map(Endpoint::of).collect(),
                 ops: Ops::new(),
+                errors,
                 serving: AtomicBool::new(false),
                 welcoming: AtomicBool::new(true),
                 disk: Mutex::default(),
@@ -217,7 +221,7 @@ impl Service {
             if took >= config.slow_call && !waits(operation) {
                 about.complain(operation, u64::try_from(took.as_millis()).unwrap_or(u64::MAX), backend);
             }
-            result.map_err(|error| status_of(&error, operation))
+            result.map_err(|error| self.inner.errors.pass(status_of(&error, operation)))
         }
     }
 }

@@ -20,6 +20,7 @@ use tonic::Status;
 use crate::call::{BoxFuture, boxed};
 use crate::grpc::{self, Encoding, Framed};
 use crate::in_flight::{Account, Charge};
+use crate::large_errors;
 use crate::server::Tasks;
 use crate::service::{self, Route, Service};
 
@@ -48,7 +49,10 @@ pub(crate) struct Shared {
 pub(crate) struct RequestBody(RecvStream);
 
 /// Who waits for the answer. Sending fails only when they have left, which nobody else has to know.
-struct Caller(SendResponse<Bytes>);
+pub(crate) struct Caller {
+    pub(crate) answer: SendResponse<Bytes>,
+    pub(crate) headers_bytes_max: u32,
+}
 
 /// A call of the API whose request is there.
 struct Arrived {
@@ -64,9 +68,9 @@ struct Arrived {
 pub(crate) fn begin(
     shared: &Arc<Shared>,
     request: Request<RecvStream>,
-    caller: SendResponse<Bytes>,
+    caller: Caller,
 ) -> (Weight, BoxFuture<'static, ()>) {
-    let (service, caller) = (&shared.service, Caller(caller));
+    let service = &shared.service;
     if let Some((code, text)) = refusal(&request) {
         return (Weight::Light, Box::pin(async move { caller.refuse(code, text) }));
     }
@@ -175,7 +179,7 @@ async fn other(service: Service, request: Request<RequestBody>, mut caller: Call
 impl Caller {
     async fn unless_gone<F: Future>(&mut self, mut work: Pin<&mut F>) -> Option<F::Output> {
         // A call may have been given up before it is looked at. As a poll it would take a task along.
-        poll_fn(|ctx| match self.0.poll_reset(ctx) {
+        poll_fn(|ctx| match self.answer.poll_reset(ctx) {
             Poll::Ready(_) => Poll::Ready(None),
             Poll::Pending => work.as_mut().poll(ctx).map(Some),
         })
@@ -188,7 +192,7 @@ impl Caller {
             Ok(pieces) => pieces,
             Err(status) => return self.fail(status),
         };
-        let _ = self.0.send_response(grpc::head(encoding), false).and_then(|mut stream| {
+        let _ = self.answer.send_response(grpc::head(encoding), false).and_then(|mut stream| {
             pieces
                 .into_iter()
                 .filter(|piece| !piece.is_empty())
@@ -198,19 +202,19 @@ impl Caller {
     }
 
     fn fail(mut self, status: Status) {
-        let _ = self.0.send_response(status.into_http(), true);
+        let _ = self.answer.send_response(large_errors::head(&status, self.headers_bytes_max as usize), true);
     }
 
     fn refuse(mut self, code: StatusCode, text: &'static str) {
         let mut head = Response::new(());
         *head.status_mut() = code;
-        let _ = self.0.send_response(head, false).and_then(|mut stream| stream.send_data(text.into(), true));
+        let _ = self.answer.send_response(head, false).and_then(|mut stream| stream.send_data(text.into(), true));
     }
 
     /// Of an answer that may go on for ever, no more is made than the client takes.
     async fn stream(mut self, response: Response<tonic::body::Body>) -> Result<(), h2::Error> {
         let (head, mut body) = response.into_parts();
-        let mut stream = self.0.send_response(Response::from_parts(head, ()), body.is_end_stream())?;
+        let mut stream = self.answer.send_response(Response::from_parts(head, ()), body.is_end_stream())?;
         if body.is_end_stream() {
             return Ok(());
         }

@@ -90,7 +90,7 @@ pub(crate) enum Part {
     Callers,
     /// Very many workers that ask for large tasks at once.
     Fleets,
-    /// Very many callers that take large results and JSON slowly.
+    /// Very many callers that take large results, errors and JSON slowly.
     Results,
     /// Long or large histories, read from either end.
     Pages,

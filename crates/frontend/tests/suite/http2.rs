@@ -3,11 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::Error;
 use base::{Net as _, TcpNet};
 use bytes::Bytes;
 use http::HeaderMap;
 use prost::Message as _;
 use temporalio_protos::temporal::api::common::v1::{Payload, Payloads};
+use temporalio_protos::temporal::api::errordetails::v1::{MultiOperationExecutionFailure, QueryFailedFailure};
+use temporalio_protos::temporal::api::failure::v1::Failure;
 use temporalio_protos::temporal::api::taskqueue::v1::TaskQueue;
 use temporalio_protos::temporal::api::workflowservice::v1::*;
 use tokio::task::JoinSet;
@@ -25,6 +28,7 @@ use crate::raw::Client;
 
 struct Running {
     service: frontend::Service,
+    address: String,
     client: Client,
     shutdown: CancellationToken,
     server: JoinSet<()>,
@@ -41,7 +45,7 @@ async fn serve(service: frontend::Service) -> Running {
     let mut server = JoinSet::new();
     let (serving, stop) = (service.clone(), shutdown.clone());
     server.spawn(async move { serving.serve(listener, stop).await.expect("serves") });
-    Running { service, client: Client::connect(address).await, shutdown, server }
+    Running { service, client: Client::connect(address.clone()).await, address, shutdown, server }
 }
 
 async fn ask(client: &Client, name: &str, request: &impl prost::Message) -> Result<Bytes, tonic::Status> {
@@ -107,6 +111,67 @@ async fn errors_carry_their_details() {
     assert_eq!((status.code(), status.message()), (Code::Unimplemented, "unknown service no.such.Service"));
     let status = ask(client, "CreateWorkflowRule", &CreateWorkflowRuleRequest::default()).await.expect_err("not built");
     assert_eq!(status.code(), Code::Unimplemented);
+}
+
+/// As the client gets it, and its one detail.
+async fn told<D: prost::Name + Default>(fake: &Fake, client: &Client, error: Error) -> (tonic::Status, D) {
+    let code = error.code();
+    fake.will_answer(Err(error));
+    let status = ask(client, "SignalWorkflowExecution", &signal(0)).await.expect_err("refused");
+    assert_eq!(status.code(), code, "{status:.200}");
+    let inner = temporalio_protos::google::rpc::Status::decode(status.details()).expect("details");
+    assert_eq!((inner.code, &inner.message[..]), (code as i32, status.message()));
+    let detail = inner.details[0].to_msg().expect("of that kind");
+    (status, detail)
+}
+
+/// Whether it comes with its failure.
+async fn is_whole(fake: &Fake, client: &Client, bytes: usize) -> bool {
+    let failure = Failure { stack_trace: "x".repeat(bytes), ..Default::default() }.encode_to_vec();
+    let (status, detail): (_, QueryFailedFailure) =
+        told(fake, client, Error::QueryFailed { message: "bad".into(), failure }).await;
+    assert_eq!(status.message(), "bad");
+    detail.failure.is_some_and(|failure| failure.stack_trace.len() == bytes)
+}
+
+#[tokio::test]
+async fn a_failure_is_left_out_for_who_takes_no_such_headers_and_in_a_flood() {
+    let fake = Fake::new();
+    let running =
+        serve(fake.service_with(frontend::Config { in_flight_bytes_max: 8 << 20, ..Default::default() })).await;
+    let (modest, greedy) = (&running.client, &Client::with_headers_of(running.address.clone(), 16 << 20).await);
+    // Every length around the 16 KiB of the modest one, which is what sdk-core has.
+    let mut whole = Vec::new();
+    for bytes in 12_000..12_100 {
+        whole.push(is_whole(&fake, modest, bytes).await);
+    }
+    assert!(whole[0] && !whole[99], "{whole:?}");
+    assert!(!is_whole(&fake, modest, 200_000).await);
+    assert!(is_whole(&fake, greedy, 2 << 20).await);
+    // The ration lasts for 10 s.
+    let flood = futures_util::future::join_all([(); 3].map(|()| async {
+        let failure = Failure { stack_trace: "x".repeat(2 << 20), ..Default::default() }.encode_to_vec();
+        fake.will_answer(Err(Error::QueryFailed { message: "bad".into(), failure }));
+        ask(greedy, "SignalWorkflowExecution", &signal(0)).await.expect_err("refused").details().len()
+    }));
+    assert!(flood.await.iter().any(|bytes| *bytes < 1 << 10));
+}
+
+#[tokio::test]
+async fn texts_are_cut_until_the_headers_fit() {
+    let fake = Fake::new();
+    let running = run(&fake).await;
+    // Each of its bytes takes three in a header.
+    let text = "ж".repeat(2_000);
+    let failed = Error::QueryFailed { message: text.clone(), failure: Vec::new() };
+    let (status, _): (_, QueryFailedFailure) = told(&fake, &running.client, failed).await;
+    assert_eq!(status.message(), format!("{}... <truncated>", "ж".repeat(992)));
+
+    let operations = vec![Some(Error::NamespaceNotFound("n".repeat(100_000))), Some(Error::OperationAborted)];
+    let (_, detail): (_, MultiOperationExecutionFailure) =
+        told(&fake, &running.client, Error::MultiOperation { message: text, operations }).await;
+    let kinds = detail.statuses.iter().map(|status| (status.code, status.details[0].type_url.rsplit('.').next()));
+    assert!(kinds.eq([(5, Some("NamespaceNotFoundFailure")), (10, Some("MultiOperationExecutionAborted"))]));
 }
 
 #[tokio::test]

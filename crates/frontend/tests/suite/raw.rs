@@ -22,6 +22,12 @@ impl Client {
         Self { channel: endpoint.connect().await.expect("a server"), gzip: None }
     }
 
+    /// It tells the server of that limit.
+    pub(crate) async fn with_headers_of(address: String, bytes_max: u32) -> Self {
+        let endpoint = tonic::transport::Endpoint::from_shared(address).expect("an address");
+        Self { channel: endpoint.http2_max_header_list_size(bytes_max).connect().await.expect("a server"), gzip: None }
+    }
+
     pub(crate) fn gzip(&self) -> Self {
         Self { gzip: Some(CompressionEncoding::Gzip), ..self.clone() }
     }

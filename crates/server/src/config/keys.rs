@@ -348,7 +348,7 @@ pub(crate) const KEYS: &[Key] = &[
         name: "limits.in-flight-size",
         kind: Kind::Bytes,
         default: "",
-        doc: "Requests over gRPC with 32 KiB or more that are under way at once; a shorter one counts if it takes 1 MiB more when it is decoded. One connection gets half. More are refused with `RESOURCE_EXHAUSTED`, and SDKs try again. As much again for pages of history, descriptions and outcomes of updates of that size that have not reached their clients, half as much each for such tasks and results of queries, and once more for lists of 1 MiB; further callers and polls wait. Without it, or with 0: a sixteenth of the memory, 64 MiB to 4 GiB.",
+        doc: "Requests over gRPC with 32 KiB or more that are under way at once; a shorter one counts if it takes 1 MiB more when it is decoded. One connection gets half. More are refused with `RESOURCE_EXHAUSTED`, and SDKs try again. As much again for pages of history, descriptions and outcomes of updates of that size that have not reached their clients, half as much each for such tasks and results of queries, once more for lists of 1 MiB, and once more for those of archives; further callers and polls wait. Errors of that size have a quarter of it every 10 s, and are shortened beyond that. Without it, or with 0: a sixteenth of the memory, 64 MiB to 4 GiB.",
     },
     Key {
         name: "limits.blob-size-error",
