@@ -2,7 +2,6 @@
 
 use std::fs::File;
 use std::io::{Read as _, Seek as _};
-use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context, Result, bail};
@@ -18,11 +17,18 @@ pub(crate) struct Background {
 }
 
 impl Background {
-    pub(crate) fn start(program: &Path, args: &[&str]) -> Result<Self> {
+    /// Of `wanted`, the program, its arguments and its environment count. It runs in the root of the workspace.
+    pub(crate) fn start(wanted: &Command) -> Result<Self> {
         let output = tempfile::tempfile()?;
         let mut command = Command::new("nice");
-        command.args(["-n", "19"]).arg(program).args(args).current_dir(shell::root());
+        command.args(["-n", "19"]).arg(wanted.get_program()).args(wanted.get_args()).current_dir(shell::root());
         let line = format!("{command:?}");
+        for (name, value) in wanted.get_envs() {
+            match value {
+                Some(value) => command.env(name, value),
+                None => command.env_remove(name),
+            };
+        }
         command.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output.try_clone()?);
         let child = command.spawn().with_context(|| format!("cannot start {line}"))?;
         Ok(Self { line, child, output })
@@ -59,9 +65,10 @@ mod tests {
 
     #[test]
     fn its_failure_is_one() {
-        let run = |script| Background::start(Path::new("sh"), &["-c", script]).unwrap().finish();
+        let run =
+            |script| Background::start(Command::new("sh").args(["-c", script]).env("CODE", "3")).unwrap().finish();
         run("true").unwrap();
-        let error = run("exit 3").unwrap_err();
+        let error = run("exit $CODE").unwrap_err();
         assert!(error.to_string().contains("exit status: 3"), "{error}");
     }
 
@@ -69,7 +76,7 @@ mod tests {
     fn nothing_is_left_of_one_that_nobody_waits_for() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let args = ["-c", "sleep 1000 & echo $! > \"$0\"; wait", file.path().to_str().unwrap()];
-        let background = Background::start(Path::new("sh"), &args).unwrap();
+        let background = Background::start(Command::new("sh").args(args)).unwrap();
         let told = || Ok(std::fs::read_to_string(file.path())?.trim().parse().ok());
         let child: u32 = shell::until("its child", told).unwrap();
         drop(background);

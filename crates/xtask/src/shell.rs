@@ -35,9 +35,19 @@ pub(crate) fn target() -> PathBuf {
 /// A program to be tested: our own code optimized a little, which the simulation repays many times.
 /// The libraries are those that the tests were built with, so a release is not compiled for it.
 pub(crate) fn tested(program: &str) -> Result<PathBuf> {
+    run(&mut tested_build(&["--bin", "perpetuo", "--bin", "floor", "--bin", "sim"])?)?;
+    Ok(target().join("debug").join(program))
+}
+
+/// Most of the work for [`tested`]. It replaces no program, so that tests may run meanwhile.
+pub(crate) fn tested_libraries() -> Result<Command> {
+    tested_build(&["--lib"])
+}
+
+fn tested_build(targets: &[&str]) -> Result<Command> {
     let mut build = cargo_command();
-    // All of them each time, and of the whole workspace: else the libraries would get other features.
-    build.args(["build", "--workspace", "--exclude", "xtask", "--bin", "perpetuo", "--bin", "floor", "--bin", "sim"]);
+    // Of the whole workspace: else the libraries would get other features.
+    build.args(["build", "--workspace", "--exclude", "xtask"]).args(targets);
     for entry in std::fs::read_dir(root().join("crates"))? {
         let name = entry?.file_name();
         let setting = |setting: &str| format!("--config=profile.dev.package.{}.{setting}", name.display());
@@ -48,8 +58,7 @@ pub(crate) fn tested(program: &str) -> Result<PathBuf> {
             build.arg(setting("codegen-units=1"));
         }
     }
-    run(&mut build)?;
-    Ok(target().join("debug").join(program))
+    Ok(build)
 }
 
 /// What users get.
@@ -97,6 +106,11 @@ pub(crate) fn run_quietly(command: &mut Command) -> Result<()> {
 /// The same for a suite of tests: one that hangs fails, too. It is asked to end first, so that it ends its
 /// servers; what is left of it then is killed.
 pub(crate) fn run_suite(command: &mut Command, limit: Duration) -> Result<()> {
+    watch_suite(command, limit, |_| ())
+}
+
+/// `look` is given its process again and again.
+pub(crate) fn watch_suite(command: &mut Command, limit: Duration, mut look: impl FnMut(u32)) -> Result<()> {
     say(&format!("$ {command:?}"));
     let mut suite = command.stdin(Stdio::null()).spawn().with_context(|| format!("cannot start {command:?}"))?;
     let begun = Stopwatch::start();
@@ -104,6 +118,7 @@ pub(crate) fn run_suite(command: &mut Command, limit: Duration) -> Result<()> {
         if let Some(status) = suite.try_wait()? {
             return if status.success() { Ok(()) } else { bail!("{status}: {command:?}") };
         }
+        look(suite.id());
         sleep(POLL);
     }
     let family = descendants(suite.id());

@@ -30,20 +30,15 @@ pub(crate) fn verify() -> Result<()> {
     step("lints");
     shell::cargo(&["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"])?;
     step("tests");
-    shell::cargo(&["test", "--workspace", "--no-run"])?;
-    shell::run_suite(shell::cargo_command().args(["test", "--workspace", "--no-fail-fast"]), TESTS_MAX)?;
-    step("docs");
-    shell::run(
-        shell::cargo_command()
-            .args(["doc", "--workspace", "--no-deps", "--document-private-items", "--quiet"])
-            .env("RUSTDOCFLAGS", "-D warnings --cfg tokio_unstable"),
-    )?;
+    let builds = tests()?;
+    step("docs, and the rest of what was compiled meanwhile");
+    builds.into_iter().try_for_each(Background::finish)?;
     step("simulation");
     sim(None, None, None, &[format!("--fresh={FRESH_SECONDS}")])?;
     // What a seed does depends on no clock, and real servers and clients wait for much of their time.
     let simulator = shell::tested("sim")?;
-    let seeds = Background::start(&simulator, &["--seeds", &GATE_SEEDS.to_string()])?;
-    let meta = Background::start(&simulator, &["--meta"])?;
+    let seeds = Background::start(Command::new(&simulator).args(["--seeds", &GATE_SEEDS.to_string()]))?;
+    let meta = Background::start(Command::new(&simulator).arg("--meta"))?;
     step("end to end, while the simulation goes on");
     e2e::e2e(&[], None, None)?;
     step("what is shipped");
@@ -56,6 +51,32 @@ pub(crate) fn verify() -> Result<()> {
     meta.finish()?;
     shell::say(&format!("\nverify: all checks passed in {begun}"));
     Ok(())
+}
+
+/// They wait for a third of their time, in which the builds of later steps go on.
+fn tests() -> Result<[Background; 2]> {
+    shell::cargo(&["test", "--workspace", "--no-run"])?;
+    let (mut tests, mut builds) = (shell::cargo_command(), None);
+    shell::watch_suite(tests.args(["test", "--workspace", "--no-fail-fast"]), TESTS_MAX, |cargo| {
+        // Until then it needs the lock of the build directory, and would wait for them.
+        if builds.is_none() && runs_a_test(cargo) {
+            builds = Some(later_builds());
+        }
+    })?;
+    builds.unwrap_or_else(later_builds)
+}
+
+/// Where there is no /proc, that is never known.
+fn runs_a_test(cargo: u32) -> bool {
+    let program = |process| std::fs::read_link(format!("/proc/{process}/exe")).ok();
+    shell::descendants(cargo).into_iter().filter_map(program).any(|program| program.starts_with(shell::target()))
+}
+
+fn later_builds() -> Result<[Background; 2]> {
+    let mut docs = shell::cargo_command();
+    docs.args(["doc", "--workspace", "--no-deps", "--document-private-items", "--quiet"]);
+    docs.env("RUSTDOCFLAGS", "-D warnings --cfg tokio_unstable");
+    Ok([Background::start(&docs)?, Background::start(&shell::tested_libraries()?)?])
 }
 
 pub(crate) fn fix() -> Result<()> {
