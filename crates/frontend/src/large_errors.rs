@@ -36,6 +36,7 @@ impl Ration {
         if bytes < LARGE_ANSWER_BYTES_MIN || self.take(bytes) {
             return status;
         }
+        metrics::ERRORS_SHORTENED.add(["ration"], 1);
         api::shortened(&status, MESSAGE_BYTES_MAX)
     }
 
@@ -60,6 +61,9 @@ pub(crate) fn head(status: &Status, bytes_max: usize) -> Response<()> {
     while list_bytes(head.headers()) >= bytes_max && text_bytes_max >= TEXT_BYTES_MIN {
         head = head_of(&api::shortened(status, text_bytes_max));
         text_bytes_max /= 2;
+    }
+    if text_bytes_max < MESSAGE_BYTES_MAX {
+        metrics::ERRORS_SHORTENED.add(["headers"], 1);
     }
     head
 }

@@ -46,6 +46,8 @@ table! {
         SERVICE_GRPC_CONN_ACTIVE: Gauge = "service_grpc_conn_active" [service_name];
         /// Connections that were closed before they were let in: beyond a limit, silent, of another protocol, or without a good certificate. The log says which.
         CONNECTIONS_REFUSED: Counter = "perpetuo_connections_refused" [port];
+        /// Errors that lost the failure of a query, or had their texts cut: for the `headers` that their client takes, or since large ones had used up their `ration`.
+        ERRORS_SHORTENED: Counter = "perpetuo_errors_shortened" [reason];
     }
     "Workflows" => {
         /// Runs that completed.

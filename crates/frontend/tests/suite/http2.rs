@@ -155,6 +155,8 @@ async fn a_failure_is_left_out_for_who_takes_no_such_headers_and_in_a_flood() {
         ask(greedy, "SignalWorkflowExecution", &signal(0)).await.expect_err("refused").details().len()
     }));
     assert!(flood.await.iter().any(|bytes| *bytes < 1 << 10));
+    let page = metrics::render_those(|name| name == "perpetuo_errors_shortened");
+    assert!(page.contains("reason=\"headers\"") && page.contains("reason=\"ration\""), "{page}");
 }
 
 #[tokio::test]

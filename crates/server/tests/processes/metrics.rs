@@ -31,7 +31,8 @@ use crate::start_dev::{Server, start};
 
 /// What only a cluster, certificates or trouble can move; `e2e/python/ops/monitoring.py` has those. Archives are in
 /// `e2e/python/archive.py`, stalls in `e2e/python/ops/stalled.py`, cold reads in `crates/storage/tests/suite/disk.rs`,
-/// garbage in `crates/server/tests/disk/small.rs`, lingering and lines in `crates/history/tests/shard` (`linger.rs`, `large_tasks.rs`, `queries.rs`).
+/// garbage in `crates/server/tests/disk/small.rs`, lingering and lines in `crates/history/tests/shard` (`linger.rs`, `large_tasks.rs`, `queries.rs`),
+/// shortened errors in `crates/frontend/tests/suite/http2.rs`.
 const ELSEWHERE: &[&str] = &[
     "archiver_archive_target_latency",
     "cache_miss",
@@ -40,6 +41,7 @@ const ELSEWHERE: &[&str] = &[
     "perpetuo_certificate_expiry_timestamp_seconds",
     "perpetuo_disk_shortage",
     "perpetuo_disk_stall",
+    "perpetuo_errors_shortened",
     "perpetuo_raft_heartbeat_seconds",
     "perpetuo_raft_log_lag_entries",
     "perpetuo_raft_proposals_pending",
