@@ -21,6 +21,7 @@ from functools import partial
 
 from temporalio.api.workflowservice import v1 as wf
 from temporalio.client import Client
+from temporalio.service import GrpcCompression
 
 from callers import FEW, LARGE, NAME, QUIET, WHERE
 from copies import new_copy
@@ -45,17 +46,22 @@ async def for_all(at_once: int, do: Callable[[int], Awaitable], count: int = TAS
     await asyncio.gather(*(one() for _ in range(at_once)))
 
 
-async def until_task(poll: Callable[[], Awaitable]):
-    """A poll may come back empty at any time. But one that waits for long has lost its task."""
-    async with asyncio.timeout(LONG["seconds"] / 2):
-        while not (task := await poll()).task_token:
-            pass
-    return task
+async def client_of(address: str) -> Client:
+    """With gzip it would be slower than any server, and any line."""
+    return await Client.connect(address, runtime=QUIET, grpc_compression=GrpcCompression.NONE)
 
 
 class Fleet:
     def __init__(self, client: Client) -> None:
-        self.service = client.workflow_service
+        self.service, self.taken, self.taken_at = client.workflow_service, 0, time.monotonic()
+
+    async def until_task(self, poll: Callable[[], Awaitable]):
+        """A poll may come back empty at any time, and a machine may be slow. But when none gets a task for long, the rest is lost."""
+        while not (task := await poll()).task_token:
+            quiet = time.monotonic() - self.taken_at
+            assert quiet < LONG["seconds"] / 4, f"{self.taken} tasks have come, and then none for {quiet:.0f} s"
+        self.taken, self.taken_at = self.taken + 1, time.monotonic()
+        return task
 
     async def start(self, number: int, **more) -> None:
         start = wf.StartWorkflowExecutionRequest(**WHERE, workflow_id=str(number), workflow_type={"name": NAME}, workflow_task_timeout=LONG, **more)
@@ -65,7 +71,7 @@ class Fleet:
         await self.start(number, input=LARGE)
 
     async def take(self, _: int = 0) -> wf.PollWorkflowTaskQueueResponse:
-        return await until_task(partial(self.service.poll_workflow_task_queue, wf.PollWorkflowTaskQueueRequest(**WHERE)))
+        return await self.until_task(partial(self.service.poll_workflow_task_queue, wf.PollWorkflowTaskQueueRequest(**WHERE)))
 
     async def complete(self, *commands: dict) -> None:
         token = (await self.take()).task_token
@@ -81,7 +87,7 @@ class Fleet:
         await self.complete({"command_type": "COMMAND_TYPE_SCHEDULE_ACTIVITY_TASK", "schedule_activity_task_command_attributes": activity})
 
     async def take_activity(self, _: int) -> None:
-        await until_task(partial(self.service.poll_activity_task_queue, wf.PollActivityTaskQueueRequest(**WHERE)))
+        await self.until_task(partial(self.service.poll_activity_task_queue, wf.PollActivityTaskQueueRequest(**WHERE)))
 
     async def answer(self, _: int) -> None:
         token = (await self.take()).task_token
@@ -107,9 +113,11 @@ ROWS = {
 
 async def measure(server: Node | Cluster, row: str, at_once: int) -> dict:
     workflows, make, poll, bring = ROWS[row]
-    fleet, pids = Fleet(await Client.connect(server.addresses[0], runtime=QUIET)), server.pids
-    await for_all(FEW, partial(make, fleet), workflows)
+    address, pids = server.addresses[0], server.pids
+    await for_all(FEW, partial(make, Fleet(await client_of(address))), workflows)
     settle(pids)
+    # As an SDK is by default.
+    fleet = Fleet(await Client.connect(address, runtime=QUIET))
     for pid in pids:
         forget_peak(pid)
     cpu, resident, begun = cpu_seconds(pids), {pid: resident_bytes(pid) for pid in pids}, time.monotonic()

@@ -21,13 +21,12 @@ from datetime import timedelta
 from functools import partial
 
 from temporalio.api.workflowservice import v1 as wf
-from temporalio.client import Client
-from temporalio.service import GrpcCompression, RPCError, RPCStatusCode
+from temporalio.service import RPCError, RPCStatusCode
 
-from callers import FEW, LARGE, NAME, QUIET
+from callers import FEW, LARGE, NAME
 from copies import new_copy
 from crowds import Node
-from fleets import Fleet, for_all, started
+from fleets import Fleet, client_of, for_all, started
 from processes import cpu_seconds, forget_peak, peak_bytes, resident_bytes, settle
 from servers import Cluster, free_port
 from turns import command_line, take_turns, tell
@@ -36,11 +35,6 @@ CALLS = 600
 BYTES_PER_SECOND = 100e6
 RESULT_BYTES = len(LARGE["payloads"][0]["data"])
 FIGURES = ("seconds", "server CPU, s", "MB more at most")
-
-
-async def client_of(address: str) -> Client:
-    """With gzip the worker would be slower than any line."""
-    return await Client.connect(address, runtime=QUIET, grpc_compression=GrpcCompression.NONE)
 
 
 @contextlib.asynccontextmanager
