@@ -102,6 +102,8 @@ defects! {
     SkipEventsMeanwhile,
     /// Who reads a history from its end is not shown the event between two pages.
     SkipEventBackwards,
+    /// The front of a file lies behind the first wake-up that lives.
+    FrontTooFar,
 }
 
 impl Planted {

@@ -50,10 +50,16 @@ const QUICK: &[Planted] = &[
     Planted::ListEdgeTwice,
     Planted::SkipEventsMeanwhile,
     Planted::SkipEventBackwards,
+    Planted::FrontTooFar,
 ];
 /// Seeds that have found what the first ones do not: they are tried before the others.
-const HINTS: &[(Planted, u64)] =
-    &[(Planted::OneZone, 44), (Planted::VoteTooSoon, 36), (Planted::ListUnproved, 65), (Planted::AckBeforeQuorum, 15)];
+const HINTS: &[(Planted, u64)] = &[
+    (Planted::OneZone, 44),
+    (Planted::VoteTooSoon, 36),
+    (Planted::ListUnproved, 65),
+    (Planted::AckBeforeQuorum, 15),
+    (Planted::FrontTooFar, 12),
+];
 /// The invariants which say that something never happens,
 const STANDSTILL: &[&str] = &["liveness", "time passes"];
 /// that what was acknowledged is lost,

@@ -12,6 +12,8 @@ use storage::{
 };
 use tokio::time::Instant;
 
+use crate::agree::differing;
+
 /// Small, so that a short run writes files and merges them.
 const CONFIG: LsmConfig = LsmConfig {
     memtable_bytes: 256 << 10,
@@ -84,6 +86,24 @@ impl State {
                 disk.wipe();
             }
         }
+    }
+
+    /// A scan along a timeline passes over much of the files. It has to find what one over all cells does.
+    /// Users would notice only if a leader was to read just there and then.
+    pub(crate) fn check_timelines(&self) -> Result<(), String> {
+        let Self::Files(_, opened) = self else { return Ok(()) };
+        let Some(kv) = opened.lock().unwrap_or_else(PoisonError::into_inner).clone() else { return Ok(()) };
+        // A disk that has failed shows nothing.
+        let keys = |scan| kv.scan(&Scan::without_values(scan)).ok();
+        let all = keys(Scan::range(vec![0], base::CELLS.to_be_bytes().to_vec(), usize::MAX)).unwrap_or_default();
+        for rows in all.chunk_by(|(one, _), (next, _)| one.first_chunk::<3>() == next.first_chunk()) {
+            if let Some(name) = rows[0].0.first_chunk().filter(|name| (CONFIG.prefixes.is_timeline)(**name))
+                && let Some(found) = keys(Scan::prefix(name.to_vec(), usize::MAX)).filter(|found| found != rows)
+            {
+                return Err(format!("wake-ups are found violated: {}", differing(&rows.to_vec(), &found)));
+            }
+        }
+        Ok(())
     }
 
     /// What the running process sees, or the next one would.

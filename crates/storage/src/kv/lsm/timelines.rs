@@ -14,7 +14,7 @@ use std::io;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use base::Reached;
+use base::{Planted, Reached};
 
 use super::file::SortedFile;
 use super::key::head_of;
@@ -125,6 +125,7 @@ impl Timelines {
             let mut merge = walk.merge(layers.iter().copied(), bounds, Way::Bulk, extractor.of_range(bounds))?;
             while merge.advance()? && matches!(merge.row(), Some((_, Value::Deleted))) {}
             part.front = merge.row().map_or(Position::MAX, |(key, _)| position(key));
+            part.front = part.front.saturating_add(Planted::FrontTooFar.is_on().into());
         }
         Ok(())
     }
