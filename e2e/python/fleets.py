@@ -57,7 +57,7 @@ class Fleet:
 
     async def until_task(self, poll: Callable[[], Awaitable]):
         """A poll may come back empty at any time, and a machine may be slow. But when none gets a task for long, the rest is lost."""
-        while not (task := await poll()).task_token:
+        while not (task := await asyncio.wait_for(poll(), LONG["seconds"])).task_token:
             quiet = time.monotonic() - self.taken_at
             assert quiet < LONG["seconds"] / 4, f"{self.taken} tasks have come, and then none for {quiet:.0f} s"
         self.taken, self.taken_at = self.taken + 1, time.monotonic()
