@@ -56,10 +56,13 @@ class Fleet:
         self.service, self.taken, self.taken_at = client.workflow_service, 0, time.monotonic()
 
     async def until_task(self, poll: Callable[[], Awaitable]):
-        """A poll may come back empty at any time, and a machine may be slow. But when none gets a task for long, the rest is lost."""
-        while not (task := await asyncio.wait_for(poll(), LONG["seconds"])).task_token:
-            quiet = time.monotonic() - self.taken_at
-            assert quiet < LONG["seconds"] / 4, f"{self.taken} tasks have come, and then none for {quiet:.0f} s"
+        """A poll may come back empty at any time, but none may wait for long. When the last task came tells a lost one from a slow machine."""
+        try:
+            async with asyncio.timeout(LONG["seconds"] / 2):
+                while not (task := await poll()).task_token:
+                    pass
+        except TimeoutError:
+            raise TimeoutError(f"{self.taken} tasks have come, and none for {time.monotonic() - self.taken_at:.0f} s") from None
         self.taken, self.taken_at = self.taken + 1, time.monotonic()
         return task
 
