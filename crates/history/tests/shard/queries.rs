@@ -199,9 +199,8 @@ fn a_large_result_without_room_is_asked_for_once_more_in_its_turn() {
         answer_with(BYTES / 2);
         drop(second);
         let third = third.await;
-        assert!(third.len() < BYTES && asked() == 7);
-        let _fourth = result().await;
-        assert_eq!(asked(), 9);
+        assert!((BYTES / 2..BYTES).contains(&third.len()) && asked() == 7);
+        assert!(result().await == third && asked() == 9);
         assert!(
             began.elapsed() < Duration::from_secs(1),
             "nothing has lapsed: the third counts with what it has become"
