@@ -36,7 +36,7 @@ mod task_queue;
 mod waiting;
 
 pub use about::{About, KnownNode};
-pub use consensus::{Allowance, Claim, Terms};
+pub use consensus::{ANSWER_LAPSES_AFTER, Allowance, Claim, Terms};
 pub use dynamic::{
     Constraints, DYNAMIC_KEYS, Dynamic, DynamicError, DynamicKey, DynamicKind, Effect, Layer, Place, Setting, Settings,
     TaskType, check_dynamic,

@@ -12,7 +12,7 @@ use tonic::Status;
 use crate::grpc::{self, Encoding};
 
 /// As long as a large answer counts at most.
-const PERIOD: Duration = Duration::from_secs(10);
+const PERIOD: Duration = cluster::ANSWER_LAPSES_AFTER;
 /// With less, a message would say nothing.
 const TEXT_BYTES_MIN: usize = 100;
 /// What HTTP/2 counts for each header beside its name and value.

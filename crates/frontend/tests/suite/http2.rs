@@ -146,7 +146,21 @@ async fn a_failure_is_left_out_for_who_takes_no_such_headers_and_in_a_flood() {
         whole.push(is_whole(&fake, modest, bytes).await);
     }
     assert!(whole[0] && !whole[99], "{whole:?}");
-    assert!(!is_whole(&fake, modest, 200_000).await);
+    // For so much a client would end its connection, with the call that waits there.
+    *fake.park.lock().unwrap() = true;
+    let beside = async {
+        while fake.parked() == 0 {
+            tokio::task::yield_now().await;
+        }
+        *fake.park.lock().unwrap() = false;
+        assert!(!is_whole(&fake, modest, 200_000).await);
+        assert!(is_whole(&fake, modest, 10).await && fake.parked() == 1);
+    };
+    let request = signal(0);
+    tokio::select! {
+        ended = ask(modest, "SignalWorkflowExecution", &request) => panic!("{ended:?}"),
+        () = beside => {}
+    }
     assert!(is_whole(&fake, greedy, 2 << 20).await);
     // The ration lasts for 10 s.
     let flood = futures_util::future::join_all([(); 3].map(|()| async {
