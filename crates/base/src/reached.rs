@@ -139,6 +139,14 @@ impl Reached {
         }
     }
 
+    /// Where a check gets to says nothing of the server. For a process with one thread.
+    pub fn unnoted<T>(check: impl FnOnce() -> T) -> T {
+        let before = REACHED.load(Ordering::Relaxed);
+        let found = check();
+        REACHED.store(before, Ordering::Relaxed);
+        found
+    }
+
     /// Whether this process has been there.
     #[must_use]
     pub fn is_noted(self) -> bool {

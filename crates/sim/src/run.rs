@@ -128,7 +128,7 @@ fn simulate(case: &Case, record: &Record, done: &Rc<Cell<bool>>) -> Result<(), S
         if sim.elapsed() >= compared_at + COMPARISON {
             compared_at = sim.elapsed();
             agree::compare(&machines)?;
-            machines.all.iter().try_for_each(|machine| machine.state.check_timelines())?;
+            Reached::unnoted(|| machines.all.iter().try_for_each(|machine| machine.state.check_timelines()))?;
         }
         // The users may be done while a node is still down.
         if done.get() && strikes.peek().is_none() {
