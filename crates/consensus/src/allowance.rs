@@ -157,6 +157,13 @@ impl Claim {
         self.of.grant(&mut claims);
     }
 
+    /// It counts until it lapses: for what nobody sees the end of.
+    pub fn leave(mut self) {
+        debug_assert!(self.is_granted());
+        // No claim has this one.
+        self.number = 0;
+    }
+
     /// Resolves when it is granted, or dropped.
     pub fn decided(&self) -> impl Future<Output = ()> + use<> {
         let (allowance, mut is_granted) = (Arc::clone(&self.of), self.is_granted.clone());

@@ -1,52 +1,40 @@
 //! An error can have megabytes: that of a query has the worker's failure in it. Over gRPC it travels in headers, which wait for no
 //! window, and for which a client ends its whole connection if they are too long. See `docs/rfd/0075-large-errors.md`.
 
-use std::sync::Mutex;
-use std::time::Duration;
+use std::sync::Arc;
 
 use api::{LARGE_ANSWER_BYTES_MIN, MESSAGE_BYTES_MAX};
+use cluster::{Allowance, Terms};
 use http::{HeaderMap, Response};
-use tokio::time::Instant;
 use tonic::Status;
 
 use crate::grpc::{self, Encoding};
 
-/// As long as a large answer counts at most.
-const PERIOD: Duration = cluster::ANSWER_LAPSES_AFTER;
 /// With less, a message would say nothing.
 const TEXT_BYTES_MIN: usize = 100;
 /// What HTTP/2 counts for each header beside its name and value.
 const HEADER_BYTES: usize = 32;
 
-/// Of a node, for each period. It goes by the time, since nobody tells when headers are written.
-pub(crate) struct Ration {
-    bytes_max: usize,
-    /// Since when, and how many.
-    used: Mutex<Option<(Instant, usize)>>,
-}
+/// Of a node. Its claims only lapse, since nobody tells when headers are written.
+pub(crate) struct Ration(Arc<Allowance>);
 
 impl Ration {
     pub(crate) fn new(bytes_max: usize) -> Self {
-        Self { bytes_max, used: Mutex::default() }
+        Self(Allowance::new(Terms::of_answers(bytes_max, LARGE_ANSWER_BYTES_MIN)))
     }
 
-    /// A large one is shortened once all is used.
-    pub(crate) fn pass(&self, status: Status) -> Status {
+    /// A large one is shortened once all is used. One that is too long for its client anyway uses nothing.
+    pub(crate) fn pass(&self, status: Status, headers_bytes_max: usize) -> Status {
         let bytes = status.details().len();
-        if bytes < LARGE_ANSWER_BYTES_MIN || self.take(bytes) {
+        // In a header they are Base64.
+        let may_fit = bytes / 3 * 4 < headers_bytes_max;
+        let Some(claim) = may_fit.then(|| self.0.claim(bytes, || 1)).flatten() else { return status };
+        if claim.is_granted() {
+            claim.leave();
             return status;
         }
         metrics::ERRORS_SHORTENED.add(["ration"], 1);
         api::shortened(&status, MESSAGE_BYTES_MAX)
-    }
-
-    fn take(&self, bytes: usize) -> bool {
-        let mut used = self.used.lock().expect("no panic while held");
-        used.take_if(|(since, _)| since.elapsed() >= PERIOD);
-        let (_, used) = used.get_or_insert((Instant::now(), 0));
-        let is_left = *used < self.bytes_max;
-        *used += if is_left { bytes } else { 0 };
-        is_left
     }
 }
 
@@ -90,11 +78,21 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn large_errors_are_whole_while_the_ration_lasts() {
         let ration = Ration::new(150_000);
-        let is_whole = |bytes| ration.pass(failed(bytes)).details().len() > bytes;
-        assert_eq!([100_000, 100_000, 100_000, 30_000].map(is_whole), [true, true, false, true]);
-        tokio::time::sleep(PERIOD / 2).await;
-        assert!(!is_whole(100_000));
-        tokio::time::sleep(PERIOD / 2).await;
+        let is_whole = |bytes| ration.pass(failed(bytes), usize::MAX).details().len() > bytes;
+        let half = || tokio::time::sleep(cluster::ANSWER_LAPSES_AFTER / 2);
+        assert!(is_whole(100_000));
+        half().await;
+        assert_eq!([100_000, 100_000, 30_000].map(is_whole), [true, false, true]);
+        half().await;
+        assert_eq!([100_000, 100_000].map(is_whole), [true, false], "only the first has lapsed");
+        half().await;
         assert_eq!([1 << 20, 100_000].map(is_whole), [true, false]);
+    }
+
+    #[test]
+    fn what_its_client_would_not_take_uses_no_ration() {
+        let ration = Ration::new(150_000);
+        (0..10).for_each(|_| drop(ration.pass(failed(100_000), 16 << 10)));
+        assert!(ration.pass(failed(100_000), 1 << 20).details().len() > 100_000);
     }
 }

@@ -150,6 +150,10 @@ impl Service {
         &self.inner.state.config
     }
 
+    pub(crate) fn errors(&self) -> &Ration {
+        &self.inner.errors
+    }
+
     pub(crate) fn ops(&self) -> &Ops {
         &self.inner.ops
     }
@@ -176,10 +180,10 @@ impl Service {
     ) -> Result<Bytes, Status> {
         let route = self.route(path).ok_or_else(|| unknown(path))?;
         route.footprint(&body)?;
-        self.call_at(route, headers, body, timeout).await
+        self.call_at(route, headers, body, timeout).await.map_err(|status| self.errors().pass(status, usize::MAX))
     }
 
-    /// The future does without the metadata.
+    /// The future does without the metadata. Its error has yet to pass the ration.
     pub(crate) fn call_at<'a>(
         &'a self,
         Route(method): Route,
@@ -221,7 +225,7 @@ impl Service {
             if took >= config.slow_call && !waits(operation) {
                 about.complain(operation, u64::try_from(took.as_millis()).unwrap_or(u64::MAX), backend);
             }
-            result.map_err(|error| self.inner.errors.pass(status_of(&error, operation)))
+            result.map_err(|error| status_of(&error, operation))
         }
     }
 }

@@ -161,7 +161,10 @@ async fn answer(shared: Arc<Shared>, arrived: Arrived, mut caller: Caller) {
             tasks.spawn(async move { caller.send(message, encoding) })
         }
         Some(Ok(message)) => caller.send(message, encoding),
-        Some(Err(status)) => caller.fail(status),
+        Some(Err(status)) => {
+            let status = service.errors().pass(status, caller.headers_bytes_max as usize);
+            caller.fail(status);
+        }
         None => {}
     }
 }
