@@ -87,6 +87,8 @@ moments! {
     ReaderInLine,
     /// A poll waited for room for its large task.
     TaskInLine,
+    /// Rows of a long reset were written before it was decided.
+    ResetWentAhead,
     /// A large result found no room, and its query was asked once more.
     QueryRepeated,
     /// A node counted its answer until the one that had asked let go of it.

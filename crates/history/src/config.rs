@@ -88,6 +88,8 @@ pub struct Config {
     pub history_waiters_max: usize,
     /// Queries of one run that wait for a workflow task.
     pub buffered_queries_max: usize,
+    /// Bytes of history after which a reset lets others have their turn.
+    pub reset_piece_bytes: usize,
     /// Removed runs in one batch.
     pub deletions_per_batch_max: usize,
     /// Where runs go when their time is over, if their namespace says so.
@@ -146,6 +148,7 @@ impl Default for Config {
             history_long_poll: Duration::from_secs(20),
             history_waiters_max: 10_000,
             buffered_queries_max: 1,
+            reset_piece_bytes: 128 << 10,
             deletions_per_batch_max: 64,
             archives: Archives::default(),
             archive_retry_min: Duration::from_secs(1),
@@ -212,6 +215,7 @@ impl Config {
             ("errand_places", self.errand_places),
             ("history_page_events_max", self.history_page_events_max),
             ("history_page_bytes_max", self.history_page_bytes_max),
+            ("reset_piece_bytes", self.reset_piece_bytes),
             ("deletions_per_batch_max", self.deletions_per_batch_max),
         ];
         let durations = [

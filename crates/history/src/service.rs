@@ -271,7 +271,7 @@ impl Handle {
     async fn reset(&self, request: &HistoryRequest, deadline: Instant) -> Result<HistoryResponse, Error> {
         loop {
             match self.ask(Box::new(request.clone()), Attempt::First, deadline).await? {
-                Answer::WaitForChain(mut reading) => _ = within(deadline, reading.changed()).await?,
+                Answer::WaitForReset(mut chore) => _ = within(deadline, chore.changed()).await?,
                 answer => return response(answer),
             }
         }
@@ -339,7 +339,7 @@ fn response(answer: Answer) -> Result<HistoryResponse, Error> {
         Answer::WaitForEvents { .. }
         | Answer::WaitForRoom(_)
         | Answer::WaitToBegin(..)
-        | Answer::WaitForChain(_)
+        | Answer::WaitForReset(_)
         | Answer::Update(_)
         | Answer::QueryBuffered { .. }
         | Answer::QueryNow(_) => Err(Error::Internal("an answer of the wrong kind".into())),

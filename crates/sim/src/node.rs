@@ -262,6 +262,10 @@ fn configure(options: &mut Options, seed: u64) {
     if is_cramped(seed) {
         (options.history.answers_bytes_max, options.released_bytes_min) = (1, 1);
     }
+    // Each reset is a long one.
+    if seed % 5 == 3 {
+        options.history.reset_piece_bytes = 1;
+    }
     // The toll is due after each answer.
     if seed % 7 == 3 {
         options.history.toll_bytes = 1;

@@ -8,6 +8,7 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use consensus::{Allowance, Claim, Terms};
 use futures_util::future::BoxFuture;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
@@ -23,6 +24,10 @@ const SLOT_MIN: Duration = Duration::from_millis(1);
 const SLOT_MAX: Duration = Duration::from_millis(10);
 /// An errand that takes longer most likely waits for a node that is far or away, and gives its place to one that can be done.
 const PLACE_MAX: Duration = Duration::from_millis(50);
+/// After so long a reset goes to the end of the line. Taking turns more often would have all of a crowd end late.
+pub(super) const RESET_TURN_MAX: Duration = Duration::from_secs(5);
+/// One reads while another one writes. Who keeps a claim for much longer than a turn cannot commit.
+const RESETS: Terms = Terms { bytes_max: 2, large_bytes_min: 1, lapses_after: RESET_TURN_MAX.saturating_mul(2) };
 
 pub(crate) struct Gates {
     /// When the last time slot is that was given out.
@@ -32,6 +37,7 @@ pub(crate) struct Gates {
     /// For shards whose toll is due. Not the same one: their requests wait meanwhile, and must not for a flood.
     pub(super) toll: Turnstile,
     places: Semaphore,
+    resets: Arc<Allowance>,
 }
 
 /// Lets one shard through each time that a thread has done all else it had to do, in the order in which they came.
@@ -58,7 +64,13 @@ impl Gates {
     pub(crate) fn new(config: &Config) -> Self {
         let threads = Handle::try_current().map_or(1, |runtime| runtime.metrics().num_workers());
         let places = Semaphore::new(config.errand_places.saturating_mul(threads).min(Semaphore::MAX_PERMITS));
-        Self { last_slot: Mutex::default(), chores: Turnstile::new(), toll: Turnstile::new(), places }
+        let resets = Allowance::new(RESETS);
+        Self { last_slot: Mutex::default(), chores: Turnstile::new(), toll: Turnstile::new(), places, resets }
+    }
+
+    /// For a turn of a long one.
+    pub(super) fn claim_for_reset(&self) -> Claim {
+        self.resets.claim(1, || 1).expect("each is large")
     }
 
     /// For the sweep: when a shard may go on whose last piece `began` then, and has just ended. Never at once: the runtime has sockets to look at.

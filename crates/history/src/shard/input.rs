@@ -76,8 +76,8 @@ pub(crate) enum Answer {
     WaitForRoom(Claim),
     /// The same for the task of a poll, which has not begun. This is its request.
     WaitToBegin(Claim, Box<HistoryRequest>),
-    /// A reset has many runs to read. It is asked for again once this is closed.
-    WaitForChain(watch::Receiver<()>),
+    /// A reset has much to read. It is asked for again once this is closed.
+    WaitForReset(watch::Receiver<()>),
     /// The update is on its way.
     Update(Box<UpdateWait>),
     /// The query rides on the next workflow task.
@@ -151,7 +151,7 @@ impl Answer {
             Self::WaitForEvents { .. }
             | Self::WaitForRoom(_)
             | Self::WaitToBegin(..)
-            | Self::WaitForChain(_)
+            | Self::WaitForReset(_)
             | Self::QueryBuffered { .. } => 0,
         }
     }

@@ -32,13 +32,13 @@ use super::archival::Archival;
 use super::batch::{AfterCommit, Building, InFlight, Pending, Proof};
 use super::batch_jobs::Paces;
 use super::cache::Cache;
-use super::chains::Chains;
 use super::dispatch::Dispatch;
 use super::errands::{Errand, Errands, Origin};
 use super::flood::Flood;
 use super::input::{Answer, Input, ReplyTo};
 use super::kinds::Kept;
 use super::linger::Linger;
+use super::long_resets::LongResets;
 use super::news::{self, News};
 use super::pace::Pace;
 use super::prefetching;
@@ -136,7 +136,7 @@ pub(super) struct Leader {
     pub(super) queries: BTreeMap<RunKey, Vec<BufferedQuery>>,
     pub(super) readers: Readers,
     pub(super) reclaim: Reclaim,
-    pub(super) chains: Chains,
+    pub(super) resets: LongResets,
     pub(super) archival: Archival,
     pub(super) updates: Updates,
     pub(super) building: Building,
@@ -194,7 +194,7 @@ impl Leader {
             queries: BTreeMap::new(),
             readers: Readers::default(),
             reclaim: Reclaim::default(),
-            chains: Chains::default(),
+            resets: LongResets::default(),
             archival: Archival::new(),
             updates: BTreeMap::new(),
             building: Building::default(),
@@ -398,6 +398,7 @@ impl Leader {
                 Some(at) = self.archival.doubt.inquiry.next(), if !self.archival.doubt.inquiry.is_empty() => {
                     self.archival.doubt.dispel(at);
                 }
+                Some(()) = self.resets.granted.next(), if !self.resets.granted.is_empty() => {}
                 Some(()) = breather.next(), if !breather.is_empty() => {}
                 Some(()) = flood.passed(), if flood.is_queued() => {}
                 Some(()) = paying.next(), if !paying.is_empty() => self.toll.note_paid(),
@@ -467,7 +468,7 @@ impl Leader {
             has_more |= self.refill_errands()?;
             self.send_errands()?;
             has_more |= self.archive()?;
-            has_more |= self.read_chains()?;
+            has_more |= self.prepare_resets()?;
             self.evict();
         }
         self.propose();
@@ -562,11 +563,6 @@ impl Leader {
             return;
         }
         self.fuse_workflow_tasks();
-        self.propose_piece();
-    }
-
-    /// What is written so far. Changes no run, so that drafts which are not recorded yet stay true.
-    pub(super) fn propose_piece(&mut self) {
         let bytes = self.building.bytes;
         let (writes, after) = self.building.take();
         if self.context.config.verify_rows {

@@ -26,6 +26,10 @@ impl Leader {
         if let Some(answer) = self.was_reset(&workflow, |current| current.follows_reset(&request.request_id))? {
             return Ok(answer);
         }
+        // The last task of a run that goes on is another one each time.
+        if let Some(request) = self.resets.request(&workflow, &request.request_id) {
+            return self.reset(caller, request);
+        }
         let base = self.resolve(&workflow, &execution.run_id)?;
         let (run_id, event_id) = self.reset_event(&base, &options)?;
         request.workflow_execution.get_or_insert_default().run_id = run_id;

@@ -177,8 +177,11 @@ impl Leader {
             Kind::Schedule => self.wake_kind::<schedule::State>(due, schedule::Command::Wake)?,
             Kind::Batch => self.wake_kind::<batch::State>(due, batch::Command::Wake)?,
             Kind::Workflow if self.may_go_unread(due)? => self.delete_run(&due.run)?,
-            // Of a reset that was never finished, see the module `reset`.
-            Kind::Workflow if !self.load(&due.run)? => self.building.delete_prefix(event::prefix(&due.run)),
+            // Of a reset that was not finished, see the module `resetting`.
+            Kind::Workflow if !self.load(&due.run)? => {
+                self.resets.forget(&due.run);
+                self.building.delete_prefix(event::prefix(&due.run));
+            }
             Kind::Workflow => {
                 self.cache.update(&due.run, |entry| entry.wake_ups.note_fired(due));
                 if self.put_off(due, now) {

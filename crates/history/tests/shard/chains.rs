@@ -47,7 +47,7 @@ fn chain(world: &World) -> Vec<String> {
     })
 }
 
-async fn signals(client: &Client, run_id: &str) -> Vec<usize> {
+pub(crate) async fn signals(client: &Client, run_id: &str) -> Vec<usize> {
     let numbers = client.events_of_run("w", run_id).await.into_iter().filter_map(|event| match event.attributes? {
         Attributes::WorkflowExecutionSignaledEventAttributes(signal) => Some(signal.signal_name.parse().unwrap()),
         _ => None,
@@ -55,7 +55,7 @@ async fn signals(client: &Client, run_id: &str) -> Vec<usize> {
     numbers.collect()
 }
 
-fn up_to(end: usize) -> Vec<usize> {
+pub(crate) fn up_to(end: usize) -> Vec<usize> {
     (0..end).collect()
 }
 

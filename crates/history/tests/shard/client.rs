@@ -134,13 +134,17 @@ impl Client {
     }
 
     pub(crate) async fn events_of_run(&self, workflow_id: &str, run_id: &str) -> Vec<HistoryEvent> {
-        let request = wf::GetWorkflowExecutionHistoryRequest {
-            execution: Some(execution(workflow_id, run_id)),
-            ..Default::default()
-        };
-        let page = self.history_page(workflow_id, request).await.unwrap();
-        assert!(page.next_page_token.is_empty());
-        page.history.unwrap().events
+        let (mut events, mut next_page_token) = (Vec::new(), Vec::new());
+        loop {
+            let execution = Some(execution(workflow_id, run_id));
+            let request = wf::GetWorkflowExecutionHistoryRequest { execution, next_page_token, ..Default::default() };
+            let page = self.history_page(workflow_id, request).await.unwrap();
+            events.extend(page.history.unwrap().events);
+            next_page_token = page.next_page_token;
+            if next_page_token.is_empty() {
+                return events;
+            }
+        }
     }
 
     /// The types of all events, in order and without a gap.

@@ -28,6 +28,7 @@ mod histories;
 mod large_tasks;
 mod linger;
 mod long_lived;
+mod long_resets;
 mod pace;
 mod pages;
 mod queries;

@@ -173,7 +173,7 @@ fn only_where_a_workflow_task_is_can_be_forked() {
 #[test]
 fn no_task_of_the_old_run_starts_between_the_pieces() {
     let mut world = World::new();
-    world.config.batch_bytes_max = 4 << 10;
+    (world.config.batch_bytes_max, world.config.reset_piece_bytes) = (4 << 10, 512);
     world.live(async |life| {
         let client = &life.client;
         let old = client.start("w").await;
@@ -192,7 +192,7 @@ fn no_task_of_the_old_run_starts_between_the_pieces() {
 #[test]
 fn a_long_history_is_copied_in_pieces() {
     let mut world = World::new();
-    world.config.batch_bytes_max = 4 << 10;
+    (world.config.batch_bytes_max, world.config.reset_piece_bytes) = (4 << 10, 512);
     world.retention = Duration::from_secs(3600);
     world.live(async |life| {
         let client = &life.client;

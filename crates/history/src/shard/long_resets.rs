@@ -1,0 +1,165 @@
+//! A small request can have a shard copy 50 MB, or read a hundred thousand runs; and a batch job sends it to all shards at once.
+//!
+//! ```text
+//! reset ─▶ one piece is all ───────────────────────────────────────────────▶ decided
+//!   └─▶ a chore, piece by piece; the request waits ─▶ asks again ─▶ the rest ─▶ decided
+//! ```
+//! A shard prepares one at a time, and a node two. No piece is read until the one before is applied. The chore goes on
+//! when its request has run out of time, so that the repetition finds it done. See `docs/rfd/0076-long-resets.md`.
+
+use std::time::Duration;
+
+use api::Error;
+use base::Reached;
+use consensus::Claim;
+use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesUnordered;
+use temporalio_protos::temporal::api::workflowservice::v1::ResetWorkflowExecutionRequest;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use super::gates::RESET_TURN_MAX;
+use super::input::Answer;
+use super::leader::{Fault, Leader, Stop};
+use super::resetting::{Order, Resetting};
+use crate::error;
+use crate::run::{RunKey, WorkflowKey};
+
+/// That a shard has as chores, or keeps. More are told to come back.
+const RESETS_MAX: usize = 64;
+/// One that is prepared waits so long for its request. A batch job repeats it within ten seconds.
+const KEPT_FOR: Duration = Duration::from_secs(60);
+/// Rows go ahead when they are of so many pieces.
+const PIECES_PER_WRITE: usize = 8;
+
+#[derive(Default)]
+pub(super) struct LongResets {
+    /// Oldest first.
+    line: Vec<Chore>,
+    prepared: Vec<Prepared>,
+    /// For the first in line.
+    claim: Option<Claim>,
+    /// Since it is granted.
+    turn_began: Option<Instant>,
+    /// The last proposal in which rows went ahead.
+    written_seq: u64,
+    /// Wakes the loop for the claim.
+    pub(super) granted: FuturesUnordered<BoxFuture<'static, ()>>,
+}
+
+struct Chore {
+    order: Order,
+    /// Nothing is held of one that has not had its turn.
+    begun: Option<Box<Resetting>>,
+    /// They wait until this is dropped.
+    requests: watch::Sender<()>,
+}
+
+/// The store has all that went ahead.
+struct Prepared {
+    order: Order,
+    at: Instant,
+    outcome: Result<Box<Resetting>, Error>,
+}
+
+impl LongResets {
+    /// What the request has to do if it is in line.
+    pub(super) fn wait(&self, order: &Order) -> Option<Answer> {
+        let chore = self.line.iter().find(|chore| chore.order == *order)?;
+        Some(Answer::WaitForReset(chore.requests.subscribe()))
+    }
+
+    pub(super) fn take(&mut self, order: &Order) -> Result<Option<Box<Resetting>>, Error> {
+        let index = self.prepared.iter().position(|prepared| prepared.order == *order);
+        index.map(|index| self.prepared.remove(index).outcome).transpose()
+    }
+
+    /// One that was prepared, and has fallen behind its base, goes first.
+    pub(super) fn enter(&mut self, order: Order, begun: Option<Box<Resetting>>) -> Result<Answer, Error> {
+        if self.line.len() + self.prepared.len() >= RESETS_MAX {
+            return Err(error::shard_busy());
+        }
+        let (requests, waiting) = watch::channel(());
+        let place = if begun.is_some() { 0 } else { self.line.len() };
+        self.line.insert(place, Chore { order, begun, requests });
+        Ok(Answer::WaitForReset(waiting))
+    }
+
+    /// Of one that is under way.
+    pub(super) fn request(&self, workflow: &WorkflowKey, request_id: &str) -> Option<ResetWorkflowExecutionRequest> {
+        let prepared = self.prepared.iter().map(|prepared| &prepared.order);
+        let mut orders = self.line.iter().map(|chore| &chore.order).chain(prepared);
+        let order = orders.find(|order| order.base.workflow == *workflow && order.request.request_id == request_id)?;
+        Some(order.request.clone())
+    }
+
+    /// What went ahead for this run is removed, so that its reset has to begin anew.
+    pub(super) fn forget(&mut self, run: &RunKey) {
+        self.prepared.retain(|prepared| !prepared.outcome.as_ref().is_ok_and(|resetting| resetting.new.run == *run));
+        for chore in &mut self.line {
+            chore.begun.take_if(|resetting| resetting.new.run == *run);
+        }
+    }
+
+    /// Those before it have waited for their requests in vain so far. The last of them may have been prepared just now.
+    fn keep(&mut self, order: Order, outcome: Result<Box<Resetting>, Error>, bytes_max: usize) {
+        (self.claim, self.turn_began) = (None, None);
+        self.prepared.push(Prepared { order, at: Instant::now(), outcome });
+        // A state is made of its history.
+        let bytes = |prepared: &Prepared| prepared.outcome.as_ref().map_or(0, |kept| kept.new.state.history_bytes());
+        while self.prepared.len() > 2 && self.prepared.iter().map(bytes).sum::<u64>() > bytes_max as u64 {
+            self.prepared.remove(0);
+        }
+    }
+}
+
+impl Leader {
+    /// One piece of the chore. Says whether there may be another at once.
+    pub(super) fn prepare_resets(&mut self) -> Result<bool, Stop> {
+        self.resets.prepared.retain(|prepared| prepared.at.elapsed() < KEPT_FOR);
+        if !self.may_prepare() {
+            return Ok(false);
+        }
+        let Chore { order, begun, requests } = self.resets.line.remove(0);
+        let bytes_max = self.context.config.limits.history_size_bytes_max;
+        self.begin();
+        match self.prepare(&order, begun) {
+            Ok((resetting, true)) => self.resets.line.insert(0, Chore { order, begun: Some(resetting), requests }),
+            Ok((resetting, false)) => self.resets.keep(order, Ok(resetting), bytes_max),
+            Err(Fault::Caller(error)) => self.resets.keep(order, Err(error), bytes_max),
+            Err(Fault::Stop(stop)) => return Err(stop),
+        }
+        Ok(true)
+    }
+
+    /// If not, the loop is woken when that changes.
+    fn may_prepare(&mut self) -> bool {
+        if self.resets.line.is_empty() || !self.store_has(self.resets.written_seq) {
+            return false;
+        }
+        let LongResets { claim, turn_began, granted, .. } = &mut self.resets;
+        if turn_began.take_if(|began| began.elapsed() >= RESET_TURN_MAX).is_some() {
+            *claim = None;
+        }
+        let claim = claim.get_or_insert_with(|| self.context.gates.claim_for_reset());
+        if claim.is_granted() {
+            turn_began.get_or_insert_with(Instant::now);
+        } else if granted.is_empty() {
+            granted.push(Box::pin(claim.decided()));
+        }
+        turn_began.is_some()
+    }
+
+    /// Says whether it needs another piece, if only to see its rows applied.
+    fn prepare(&mut self, order: &Order, begun: Option<Box<Resetting>>) -> Result<(Box<Resetting>, bool), Fault> {
+        let mut resetting = begun.map_or_else(|| self.begin_reset(order), Ok)?;
+        let has_more = self.reset_piece(order, &mut resetting)?;
+        if resetting.unwritten_bytes() < PIECES_PER_WRITE * self.context.config.reset_piece_bytes {
+            return Ok((resetting, has_more));
+        }
+        Reached::ResetWentAhead.note();
+        self.write_ahead(&mut resetting);
+        self.resets.written_seq = self.next_seq;
+        Ok((resetting, true))
+    }
+}

@@ -1,0 +1,219 @@
+//! The new run of a reset while it is made, in pieces between which the shard may do anything else.
+//!
+//! ```text
+//!  the base up to the fork: copied ─▶ the rest of it, and the runs it continued as: reapplied ─▶ as far as they are now
+//! ```
+//! Events never change, so that no piece is ever undone. Their rows may go ahead under the new run's id, which nobody knows. Should
+//! the reset not be finished, a wake-up of a run that does not exist removes them.
+
+use std::time::Duration;
+
+use api::Error;
+use execution::workflow::{Change, Command, Excluded, Fork, Rebuild, Rebuilt, Reply, Reset};
+use temporalio_protos::temporal::api::history::v1::HistoryEvent;
+use temporalio_protos::temporal::api::history::v1::history_event::Attributes;
+use temporalio_protos::temporal::api::workflowservice::v1::ResetWorkflowExecutionRequest;
+
+use super::cache::EventBatch;
+use super::draft::Draft;
+use super::events::decode;
+use super::leader::{Fault, Leader};
+use crate::run::RunKey;
+use crate::table::event;
+use crate::table::timer::{Lane, WakeUp};
+use crate::{error, wire};
+
+/// Rows of a reset that was not finished are removed after this time.
+const ORPHANED_AFTER: Duration = Duration::from_secs(600);
+/// What a read counts for beside its events: it may have to find a run.
+const READ_BYTES: usize = 8 << 10;
+const EVENTS_PER_READ: i64 = 1024;
+
+/// A request, and the run that it meant when it came. Its fork is within that.
+#[derive(PartialEq)]
+pub(super) struct Order {
+    pub(super) base: RunKey,
+    pub(super) request: ResetWorkflowExecutionRequest,
+}
+
+pub(super) struct Resetting {
+    /// Until the fork. Then `new` gets its state.
+    rebuild: Option<Rebuild>,
+    pub(super) new: Draft,
+    /// The run and the event that are read next; None at the end.
+    next: Option<(RunKey, i64)>,
+    /// History of the new run that has neither gone ahead nor is among the changes of its draft.
+    pub(super) batches: Vec<EventBatch>,
+    /// About how much was reapplied since the last of those.
+    reapplied_bytes: usize,
+    /// Once rows have gone ahead.
+    pub(super) removal: Option<WakeUp>,
+}
+
+impl Order {
+    fn fork(&self) -> i64 {
+        self.request.workflow_task_finish_event_id
+    }
+
+    fn excluded(&self) -> Excluded {
+        Excluded::new(self.request.reset_reapply_exclude_types(), self.request.reset_reapply_type())
+    }
+
+    /// Those events of a run that the new one sees again.
+    pub(super) fn kept(&self, run: &RunKey, events: impl Iterator<Item = HistoryEvent>) -> Vec<HistoryEvent> {
+        let keeps = if *run == self.base { Excluded::keeps } else { Excluded::keeps_of_later_run };
+        let excluded = self.excluded();
+        events.filter(|event| keeps(excluded, event)).collect()
+    }
+}
+
+impl Resetting {
+    pub(super) fn unwritten_bytes(&self) -> usize {
+        self.batches.iter().map(|batch| batch.bytes.len()).sum()
+    }
+
+    /// Just after its last piece: whether it has followed the base up to this run, which is open.
+    pub(super) fn follows(&self, run: &RunKey) -> bool {
+        self.next.as_ref().is_some_and(|(open, _)| open == run)
+    }
+}
+
+impl Leader {
+    pub(super) fn begin_reset(&mut self, Order { base, request }: &Order) -> Result<Box<Resetting>, Fault> {
+        self.find(base)?.ok_or_else(|| error::no_such_run(base))?;
+        let run_id = self.fresh_ids().run_id;
+        let run = base.workflow.run(run_id.as_str());
+        let fork = Fork { run_id, request_id: request.request_id.clone(), now: self.read_clock() };
+        Ok(Box::new(Resetting {
+            rebuild: Some(Rebuild::new(self.state(base), fork)),
+            new: Draft::new(run, self.unborn.clone()),
+            next: Some((base.clone(), 1)),
+            batches: Vec::new(),
+            reapplied_bytes: 0,
+            removal: None,
+        }))
+    }
+
+    /// Says whether there is more to read. It writes nothing.
+    pub(super) fn reset_piece(&mut self, order: &Order, resetting: &mut Resetting) -> Result<bool, Fault> {
+        let mut bytes = 0;
+        while let Some((run, first)) = resetting.next.clone() {
+            if !self.load(&run)? {
+                if run == order.base {
+                    return Err(error::no_such_run(&run).into());
+                }
+                resetting.next = None;
+                break;
+            }
+            let is_copied = resetting.rebuild.is_some();
+            let end = if is_copied { order.fork() } else { self.state(&run).next_event_id() };
+            if first >= end {
+                resetting.next.take_if(|_| self.state(&run).delete_after().is_some());
+                break;
+            }
+            if bytes >= self.context.config.reset_piece_bytes {
+                return Ok(true);
+            }
+            bytes += READ_BYTES;
+            for batch in self.batches(&run, first..end.min(first + EVENTS_PER_READ))? {
+                bytes += batch.bytes.len();
+                self.toll.add(batch.bytes.len());
+                if is_copied {
+                    self.copy(order, resetting, batch)?;
+                } else {
+                    self.reapply_batch(order, resetting, (&run, first), &batch)?;
+                }
+            }
+        }
+        Ok(false)
+    }
+
+    /// Of the base, as far as the fork.
+    fn copy(&mut self, order: &Order, resetting: &mut Resetting, mut batch: EventBatch) -> Result<(), Fault> {
+        let fork = order.fork();
+        let mut events = decode(&order.base, &batch.bytes)?;
+        if batch.next > fork {
+            events.retain(|event| event.event_id < fork);
+            check_boundary(events.last(), fork)?;
+            (batch.bytes, batch.next) = (wire::encode_history(events.iter()), fork);
+        }
+        let rebuild = resetting.rebuild.as_mut().expect("the batch with the fork is the last that is copied");
+        events.into_iter().for_each(|event| rebuild.fold(event, &self.context.config.limits));
+        let next = batch.next;
+        resetting.batches.push(batch);
+        resetting.next = Some((order.base.clone(), next));
+        let Some(rebuild) = resetting.rebuild.take_if(|_| next == fork) else { return Ok(()) };
+        let Rebuilt { state, rows, started_event_id } = rebuild.finish();
+        (resetting.new.state, resetting.new.rows) = (state.into(), rows.into_iter().collect());
+        resetting.next.take_if(|_| order.excluded().everything());
+        let (base_run_id, reason) = (order.base.run_id.as_str().to_owned(), order.request.reason.clone());
+        self.step(&mut resetting.new, Command::Reset(Box::new(Reset { base_run_id, reason, started_event_id })))?;
+        Ok(())
+    }
+
+    /// Of that run, from that event on.
+    fn reapply_batch(
+        &mut self,
+        order: &Order,
+        resetting: &mut Resetting,
+        (run, first): (&RunKey, i64),
+        batch: &EventBatch,
+    ) -> Result<(), Fault> {
+        let events = decode(run, &batch.bytes)?;
+        resetting.next = Some(match events.last().and_then(|event| event.attributes.as_ref()) {
+            Some(Attributes::WorkflowExecutionContinuedAsNewEventAttributes(continued)) => {
+                (run.workflow.run(&continued.new_execution_run_id), 1)
+            }
+            _ => (run.clone(), batch.next),
+        });
+        self.reapply(resetting, order.kept(run, events.into_iter().filter(|event| event.event_id >= first)))
+    }
+
+    pub(super) fn reapply(&mut self, resetting: &mut Resetting, events: Vec<HistoryEvent>) -> Result<(), Fault> {
+        if events.is_empty() {
+            return Ok(());
+        }
+        resetting.reapplied_bytes += events.iter().map(prost::Message::encoded_len).sum::<usize>();
+        if let Reply::Refused(rejection) = self.step(&mut resetting.new, Command::Reapply(events))? {
+            return Err(error::rejected(rejection).into());
+        }
+        if resetting.reapplied_bytes >= self.context.config.batch_bytes_max {
+            resetting.reapplied_bytes = 0;
+            resetting.batches.extend(take_events(&mut resetting.new));
+        }
+        Ok(())
+    }
+
+    pub(super) fn write_ahead(&mut self, resetting: &mut Resetting) {
+        let run = &resetting.new.run;
+        if resetting.removal.is_none() {
+            let removal = Lane::Timer.at(self.read_clock() + ORPHANED_AFTER);
+            self.arm(*resetting.removal.insert(removal), run);
+        }
+        for batch in resetting.batches.drain(..) {
+            self.building.put(event::key(run, batch.first), batch.bytes);
+        }
+    }
+}
+
+/// The incumbent can rebuild a run only up to where one of its own batches ends; our batches
+/// are the same, but that it writes the start of a workflow task on its own.
+fn check_boundary(last: Option<&HistoryEvent>, fork: i64) -> Result<(), Fault> {
+    let started = last.and_then(|event| event.attributes.as_ref());
+    if matches!(started, Some(Attributes::WorkflowTaskStartedEventAttributes(_))) {
+        return Ok(());
+    }
+    Err(Error::InvalidArgument(format!(
+        "StateRebuilder unable to Rebuild mutable state to event ID: {}, version: 0, this event must be at the boundary",
+        fork - 1
+    ))
+    .into())
+}
+
+/// Moves the events among the draft's changes into a batch of their own.
+fn take_events(draft: &mut Draft) -> Option<EventBatch> {
+    let first = draft.events().next()?.event_id;
+    let bytes = wire::encode_history(draft.events());
+    draft.changes.retain(|change| !matches!(change, Change::Event(_)));
+    Some(EventBatch { first, next: draft.state.next_event_id(), bytes, seq: 0 })
+}
