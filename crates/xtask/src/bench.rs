@@ -96,6 +96,8 @@ pub(crate) enum Part {
     Pages,
     /// A reset to the first of many runs, beside other calls.
     Chains,
+    /// Resets of many long histories at once, beside other calls.
+    Resets,
     /// Lists and counts with long or costly queries, beside other calls.
     Searches,
     /// Hundreds of costly counts at once, and other calls meanwhile.
@@ -108,6 +110,8 @@ pub(crate) enum Part {
     Ballast,
     /// What a large merge of the files of the state costs the load beside it.
     Merges,
+    /// What a merge would cost if histories lay apart from their keys.
+    Layouts,
     /// Three nodes whose disks are slow, or of which one hangs.
     Disks,
     /// Three nodes that are far apart, on thin lines, or short of CPU.
@@ -166,6 +170,7 @@ pub(crate) fn bench(parts: &[Part], pairs: u32, binary: Option<PathBuf>) -> Resu
                 | Part::Attributes
                 | Part::Callers
                 | Part::Chains
+                | Part::Resets
                 | Part::Fleets
                 | Part::Results
                 | Part::EveryCall
@@ -246,12 +251,17 @@ fn prepare(part: Part, binary: &Path) -> Result<(&'static str, Option<OsString>)
         Part::Results => ("results.py", None),
         Part::Pages => ("pages.py", None),
         Part::Chains => ("chains.py", None),
+        Part::Resets => ("resets.py", None),
         Part::Searches => ("searches.py", None),
         Part::Searchers => ("searchers.py", None),
         Part::Payloads => ("payloads.py", None),
         Part::Neighbours => ("neighbours.py", None),
         Part::Ballast => ("ballast.py", None),
         Part::Merges => ("merges.py", None),
+        Part::Layouts => {
+            shell::cargo(&["build", "--release", "--package=server", "--example=layouts"])?;
+            ("layouts.py", Some(shell::target().join("release/examples/layouts").into()))
+        }
         Part::Disks => ("disks.py", None),
         Part::Networks => ("networks.py", None),
         Part::Open => ("aging.py", Some("open".into())),
