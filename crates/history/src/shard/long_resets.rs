@@ -59,6 +59,7 @@ struct Chore {
 struct Prepared {
     order: Order,
     at: Instant,
+    bytes: usize,
     outcome: Result<Box<Resetting>, Error>,
 }
 
@@ -104,10 +105,9 @@ impl LongResets {
     /// Those before it have waited for their requests in vain so far. The last of them may have been prepared just now.
     fn keep(&mut self, order: Order, outcome: Result<Box<Resetting>, Error>, bytes_max: usize) {
         (self.claim, self.turn_began) = (None, None);
-        self.prepared.push(Prepared { order, at: Instant::now(), outcome });
-        // A state is made of its history.
-        let bytes = |prepared: &Prepared| prepared.outcome.as_ref().map_or(0, |kept| kept.new.state.history_bytes());
-        while self.prepared.len() > 2 && self.prepared.iter().map(bytes).sum::<u64>() > bytes_max as u64 {
+        let bytes = outcome.as_ref().map_or(0, |resetting| resetting.bytes());
+        self.prepared.push(Prepared { order, at: Instant::now(), bytes, outcome });
+        while self.prepared.len() > 2 && self.prepared.iter().map(|kept| kept.bytes).sum::<usize>() > bytes_max {
             self.prepared.remove(0);
         }
     }

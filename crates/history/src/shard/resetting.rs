@@ -6,6 +6,7 @@
 //! Events never change, so that no piece is ever undone. Their rows may go ahead under the new run's id, which nobody knows. Should
 //! the reset not be finished, a wake-up of a run that does not exist removes them.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use api::Error;
@@ -70,6 +71,13 @@ impl Order {
 impl Resetting {
     pub(super) fn unwritten_bytes(&self) -> usize {
         self.batches.iter().map(|batch| batch.bytes.len()).sum()
+    }
+
+    /// What it holds, by its length when it is written.
+    pub(super) fn bytes(&self) -> usize {
+        let rows: BTreeSet<_> = self.new.rows.iter().collect();
+        let state: usize = rows.into_iter().filter_map(|row| self.new.state.encode_row(row)).map(|row| row.len()).sum();
+        state + self.unwritten_bytes() + self.reapplied_bytes
     }
 
     /// Just after its last piece: whether it has followed the base up to this run, which is open.

@@ -8,7 +8,7 @@ use std::time::Duration;
 use api::Error;
 use api::internal::ResetTo;
 use api::internal::history_request::Request;
-use futures_util::future::{Either, select};
+use futures_util::future::{Either, join_all, select};
 use temporalio_protos::temporal::api::common::v1::{Payload, Payloads, ResetOptions, reset_options};
 use temporalio_protos::temporal::api::history::v1::history_event::Attributes;
 use temporalio_protos::temporal::api::workflowservice::v1 as wf;
@@ -136,6 +136,19 @@ fn what_went_ahead_in_vain_is_removed_by_this_leader_or_the_next() {
             assert_eq!(signals(&life.client, "").await, up_to(SIGNALS));
         });
     }
+}
+
+#[test]
+fn what_went_ahead_takes_no_room_from_others_that_wait_for_their_requests() {
+    let (mut world, base) = world();
+    world.config.limits.history_size_bytes_max = 2 * SIGNALS * SIGNAL_BYTES;
+    world.live(async |life| {
+        let ask = |request_id| reset(&life.client, "w", &base, LAST_TASK, request_id);
+        give_up(life, join_all(["1", "2", "3", "4"].map(ask))).await;
+        let before = world.counts.event_reads.load(Ordering::Relaxed);
+        ask("1").await.unwrap();
+        assert!(world.counts.event_reads.load(Ordering::Relaxed) - before < SIGNALS / 10);
+    });
 }
 
 #[test]
