@@ -29,6 +29,6 @@ mod wire;
 pub use config::{Config, ConfigError};
 pub use heat::{HotWorkflow, hottest};
 pub use service::{Handle, Service};
-pub use table::key::PREFIXES;
+pub use table::key::{PREFIXES, Table};
 pub use table::pending::workflow as pending_workflow;
 pub use table::visible::{VisiblePage, VisibleRows, VisibleRun};

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use clap::{Parser, ValueEnum};
-use history::PREFIXES;
+use history::{PREFIXES, Table};
 use storage::{Batch, DiskReserve, Engine, Kv, LsmConfig, LsmKv, RealDisk, Scan};
 
 #[global_allocator]
@@ -22,10 +22,11 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 /// As many as are merged at once.
 const FILES: usize = 8;
 const PAGE_ROWS: usize = 10_000;
-/// The third byte of a key, see `history/src/table.rs`; those of the node begin above all cells.
-const STATE: u8 = 2;
-const HISTORY: u8 = 3;
-const VISIBLE: u8 = 6;
+/// The third byte of a key.
+const STATE: u8 = Table::State as u8;
+const HISTORY: u8 = Table::History as u8;
+const VISIBLE: u8 = Table::Visible as u8;
+/// The first: keys of the node begin above all cells.
 const OF_NODE: u8 = 0xF0;
 
 #[derive(Parser)]

@@ -13,7 +13,7 @@ use crate::run::{RunKey, WorkflowKey};
 /// The second part of every key. Ids are never reused, not even of a table that is gone.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[repr(u8)]
-pub(crate) enum Table {
+pub enum Table {
     Current = 1,
     State = 2,
     History = 3,
