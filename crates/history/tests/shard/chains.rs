@@ -48,10 +48,11 @@ fn chain(world: &World) -> Vec<String> {
 }
 
 pub(crate) async fn signals(client: &Client, run_id: &str) -> Vec<usize> {
-    let numbers = client.events_of_run("w", run_id).await.into_iter().filter_map(|event| match event.attributes? {
-        Attributes::WorkflowExecutionSignaledEventAttributes(signal) => Some(signal.signal_name.parse().unwrap()),
-        _ => None,
-    });
+    let numbers =
+        client.events_of_all_pages("w", run_id).await.into_iter().filter_map(|event| match event.attributes? {
+            Attributes::WorkflowExecutionSignaledEventAttributes(signal) => Some(signal.signal_name.parse().unwrap()),
+            _ => None,
+        });
     numbers.collect()
 }
 

@@ -133,7 +133,18 @@ impl Client {
         self.call(workflow_id, Request::GetHistory(request)).await
     }
 
+    /// Which are one page.
     pub(crate) async fn events_of_run(&self, workflow_id: &str, run_id: &str) -> Vec<HistoryEvent> {
+        let request = wf::GetWorkflowExecutionHistoryRequest {
+            execution: Some(execution(workflow_id, run_id)),
+            ..Default::default()
+        };
+        let page = self.history_page(workflow_id, request).await.unwrap();
+        assert!(page.next_page_token.is_empty());
+        page.history.unwrap().events
+    }
+
+    pub(crate) async fn events_of_all_pages(&self, workflow_id: &str, run_id: &str) -> Vec<HistoryEvent> {
         let (mut events, mut next_page_token) = (Vec::new(), Vec::new());
         loop {
             let execution = Some(execution(workflow_id, run_id));

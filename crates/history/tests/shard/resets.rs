@@ -168,12 +168,12 @@ fn only_where_a_workflow_task_is_can_be_forked() {
     });
 }
 
-/// A history that does not fit into one proposal is copied in several; the last one decides.
-/// Its start would write an event, in the place of the end that is decided by then.
+/// A proposal starts tasks, so there may be none within a reset, though it is more than a batch. That start would write
+/// an event in the place of the end that is decided by then.
 #[test]
-fn no_task_of_the_old_run_starts_between_the_pieces() {
+fn no_task_of_the_old_run_starts_while_a_reset_is_recorded() {
     let mut world = World::new();
-    (world.config.batch_bytes_max, world.config.reset_piece_bytes) = (4 << 10, 512);
+    world.config.batch_bytes_max = 4 << 10;
     world.live(async |life| {
         let client = &life.client;
         let old = client.start("w").await;
