@@ -56,7 +56,7 @@ pub const TABLE: &[Row] = &[
     (
         "ResetWorkflowExecution",
         State::Complete,
-        "A shard reads long chains of later runs one at a time; beyond 64 that wait it answers `RESOURCE_EXHAUSTED`.",
+        "One with 128 KiB of history or more, in its base or in later runs, waits while it is prepared: two at a time on a node. If its caller gives up meanwhile, it happens only when it is asked for again. Beyond 64 that wait a shard answers `RESOURCE_EXHAUSTED`.",
     ),
     (
         "UpdateWorkflowExecutionOptions",
