@@ -104,6 +104,8 @@ defects! {
     SkipEventBackwards,
     /// The front of a file lies behind the first wake-up that lives.
     FrontTooFar,
+    /// A long reset that has come to the end of its base does not look there again.
+    ResetMissesLatecomers,
 }
 
 impl Planted {

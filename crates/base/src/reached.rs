@@ -89,6 +89,8 @@ moments! {
     TaskInLine,
     /// Rows of a long reset were written before it was decided.
     ResetWentAhead,
+    /// Some of those were behind its fork.
+    ReappliedWentAhead,
     /// A large result found no room, and its query was asked once more.
     QueryRepeated,
     /// A node counted its answer until the one that had asked let go of it.

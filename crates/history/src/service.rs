@@ -270,10 +270,10 @@ impl Handle {
 
     async fn reset(&self, request: &HistoryRequest, deadline: Instant) -> Result<HistoryResponse, Error> {
         loop {
-            match self.ask(Box::new(request.clone()), Attempt::First, deadline).await? {
-                Answer::WaitForReset(mut chore) => _ = within(deadline, chore.changed()).await?,
-                answer => return response(answer),
-            }
+            let answer = self.ask(Box::new(request.clone()), Attempt::First, deadline).await?;
+            let Answer::WaitForReset(mut chore) = answer else { return response(answer) };
+            metrics::RESETS_IN_LINE.add([], 1);
+            _ = within(deadline, chore.changed()).await?;
         }
     }
 

@@ -24,10 +24,10 @@ const SLOT_MIN: Duration = Duration::from_millis(1);
 const SLOT_MAX: Duration = Duration::from_millis(10);
 /// An errand that takes longer most likely waits for a node that is far or away, and gives its place to one that can be done.
 const PLACE_MAX: Duration = Duration::from_millis(50);
-/// After so long a reset goes to the end of the line. Taking turns more often would have all of a crowd end late.
-pub(super) const RESET_TURN_MAX: Duration = Duration::from_secs(5);
-/// One reads while another one writes. Who keeps a claim for much longer than a turn cannot commit.
-const RESETS: Terms = Terms { bytes_max: 2, large_bytes_min: 1, lapses_after: RESET_TURN_MAX.saturating_mul(2) };
+/// After so long a reset goes to the end of the line. Were that short, all of a crowd would end late.
+const RESET_PLACE_MAX: Duration = Duration::from_secs(5);
+/// One reads while another one writes. Who keeps a place for much longer than it may cannot commit.
+const RESETS: Terms = Terms { bytes_max: 2, large_bytes_min: 1, lapses_after: RESET_PLACE_MAX.saturating_mul(2) };
 
 pub(crate) struct Gates {
     /// When the last time slot is that was given out.
@@ -59,6 +59,35 @@ impl Turnstile {
     }
 }
 
+/// Of a shard among those that prepare long resets, or in the line for that, until it is dropped.
+pub(super) struct ResetPlace {
+    of: Arc<Allowance>,
+    claim: Claim,
+    held_since: Option<Instant>,
+}
+
+impl ResetPlace {
+    fn new(of: &Arc<Allowance>) -> Self {
+        Self { of: Arc::clone(of), claim: of.claim(1, || 1).expect("each is large"), held_since: None }
+    }
+
+    /// Whether the shard may do a piece. One that has had its time is at the end of the line afterwards.
+    pub(super) fn try_hold(&mut self) -> bool {
+        if self.held_since.is_some_and(|since| since.elapsed() >= RESET_PLACE_MAX) {
+            *self = Self::new(&self.of);
+        }
+        if self.claim.is_granted() {
+            self.held_since.get_or_insert_with(Instant::now);
+        }
+        self.held_since.is_some()
+    }
+
+    /// Until it is worth trying again.
+    pub(super) fn granted(&self) -> BoxFuture<'static, ()> {
+        Box::pin(self.claim.decided())
+    }
+}
+
 impl Gates {
     /// `config` is that of the node.
     pub(crate) fn new(config: &Config) -> Self {
@@ -68,9 +97,8 @@ impl Gates {
         Self { last_slot: Mutex::default(), chores: Turnstile::new(), toll: Turnstile::new(), places, resets }
     }
 
-    /// For a turn of a long one.
-    pub(super) fn claim_for_reset(&self) -> Claim {
-        self.resets.claim(1, || 1).expect("each is large")
+    pub(super) fn place_for_reset(&self) -> ResetPlace {
+        ResetPlace::new(&self.resets)
     }
 
     /// For the sweep: when a shard may go on whose last piece `began` then, and has just ended. Never at once: the runtime has sockets to look at.
@@ -108,6 +136,20 @@ mod tests {
         let next = |began, now| gates.next_slot(start + millis(began), start + millis(now)) - start;
         assert_eq!([next(0, 1), next(1, 1), next(0, 5)], [7, 8, 18].map(millis));
         assert_eq!(next(999, 1000), millis(1006), "time that was not used is not saved up");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn two_resets_keep_their_places_for_seconds_and_then_go_behind_the_others() {
+        let gates = Gates::new(&Config::default());
+        let mut places: Vec<_> = (0..5).map(|_| gates.place_for_reset()).collect();
+        let held = |places: &mut [ResetPlace]| (0..places.len()).filter(|n| places[*n].try_hold()).collect::<Vec<_>>();
+        assert_eq!(held(&mut places), [0, 1]);
+        sleep(Duration::from_secs(4)).await;
+        assert_eq!(held(&mut places), [0, 1]);
+        sleep(Duration::from_secs(1)).await;
+        assert_eq!(held(&mut places), [2, 3]);
+        places.drain(2..4);
+        assert_eq!(held(&mut places), [0, 2], "the last of them has not had one, and the first has waited longest");
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 3)]

@@ -11,14 +11,12 @@ use std::time::Duration;
 
 use api::Error;
 use base::Reached;
-use consensus::Claim;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
-use temporalio_protos::temporal::api::workflowservice::v1::ResetWorkflowExecutionRequest;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::gates::RESET_TURN_MAX;
+use super::gates::ResetPlace;
 use super::input::Answer;
 use super::leader::{Fault, Leader, Stop};
 use super::resetting::{Order, Resetting};
@@ -29,8 +27,6 @@ use crate::run::{RunKey, WorkflowKey};
 const RESETS_MAX: usize = 64;
 /// One that is prepared waits so long for its request. A batch job repeats it within ten seconds.
 const KEPT_FOR: Duration = Duration::from_secs(60);
-/// Rows go ahead when they are of so many pieces.
-const PIECES_PER_WRITE: usize = 8;
 
 #[derive(Default)]
 pub(super) struct LongResets {
@@ -38,18 +34,16 @@ pub(super) struct LongResets {
     line: Vec<Chore>,
     prepared: Vec<Prepared>,
     /// For the first in line.
-    claim: Option<Claim>,
-    /// Since it is granted.
-    turn_began: Option<Instant>,
+    place: Option<ResetPlace>,
     /// The last proposal in which rows went ahead.
     written_seq: u64,
-    /// Wakes the loop for the claim.
+    /// Wakes the loop for the place.
     pub(super) granted: FuturesUnordered<BoxFuture<'static, ()>>,
 }
 
 struct Chore {
     order: Order,
-    /// Nothing is held of one that has not had its turn.
+    /// Nothing is held of one that has not been the first in line.
     begun: Option<Box<Resetting>>,
     /// They wait until this is dropped.
     requests: watch::Sender<()>,
@@ -61,6 +55,13 @@ struct Prepared {
     at: Instant,
     bytes: usize,
     outcome: Result<Box<Resetting>, Error>,
+}
+
+/// What a piece leaves.
+enum Progress {
+    /// It needs another one, if only to see its rows applied.
+    Unfinished(Box<Resetting>),
+    Prepared(Box<Resetting>),
 }
 
 impl LongResets {
@@ -86,12 +87,10 @@ impl LongResets {
         Ok(Answer::WaitForReset(waiting))
     }
 
-    /// Of one that is under way.
-    pub(super) fn request(&self, workflow: &WorkflowKey, request_id: &str) -> Option<ResetWorkflowExecutionRequest> {
+    /// Those of the workflow that are in line, or prepared.
+    pub(super) fn orders<'a>(&'a self, workflow: &'a WorkflowKey) -> impl Iterator<Item = &'a Order> {
         let prepared = self.prepared.iter().map(|prepared| &prepared.order);
-        let mut orders = self.line.iter().map(|chore| &chore.order).chain(prepared);
-        let order = orders.find(|order| order.base.workflow == *workflow && order.request.request_id == request_id)?;
-        Some(order.request.clone())
+        self.line.iter().map(|chore| &chore.order).chain(prepared).filter(|order| order.base.workflow == *workflow)
     }
 
     /// What went ahead for this run is removed, so that its reset has to begin anew.
@@ -104,7 +103,7 @@ impl LongResets {
 
     /// Those before it have waited for their requests in vain so far. The last of them may have been prepared just now.
     fn keep(&mut self, order: Order, outcome: Result<Box<Resetting>, Error>, bytes_max: usize) {
-        (self.claim, self.turn_began) = (None, None);
+        self.place = None;
         let bytes = outcome.as_ref().map_or(0, |resetting| resetting.bytes());
         self.prepared.push(Prepared { order, at: Instant::now(), bytes, outcome });
         while self.prepared.len() > 2 && self.prepared.iter().map(|kept| kept.bytes).sum::<usize>() > bytes_max {
@@ -124,8 +123,10 @@ impl Leader {
         let bytes_max = self.context.config.limits.history_size_bytes_max;
         self.begin();
         match self.prepare(&order, begun) {
-            Ok((resetting, true)) => self.resets.line.insert(0, Chore { order, begun: Some(resetting), requests }),
-            Ok((resetting, false)) => self.resets.keep(order, Ok(resetting), bytes_max),
+            Ok(Progress::Unfinished(so_far)) => {
+                self.resets.line.insert(0, Chore { order, begun: Some(so_far), requests })
+            }
+            Ok(Progress::Prepared(resetting)) => self.resets.keep(order, Ok(resetting), bytes_max),
             Err(Fault::Caller(error)) => self.resets.keep(order, Err(error), bytes_max),
             Err(Fault::Stop(stop)) => return Err(stop),
         }
@@ -137,29 +138,26 @@ impl Leader {
         if self.resets.line.is_empty() || !self.store_has(self.resets.written_seq) {
             return false;
         }
-        let LongResets { claim, turn_began, granted, .. } = &mut self.resets;
-        if turn_began.take_if(|began| began.elapsed() >= RESET_TURN_MAX).is_some() {
-            *claim = None;
+        let place = self.resets.place.get_or_insert_with(|| self.context.gates.place_for_reset());
+        let is_held = place.try_hold();
+        if !is_held && self.resets.granted.is_empty() {
+            self.resets.granted.push(place.granted());
         }
-        let claim = claim.get_or_insert_with(|| self.context.gates.claim_for_reset());
-        if claim.is_granted() {
-            turn_began.get_or_insert_with(Instant::now);
-        } else if granted.is_empty() {
-            granted.push(Box::pin(claim.decided()));
-        }
-        turn_began.is_some()
+        is_held
     }
 
-    /// Says whether it needs another piece, if only to see its rows applied.
-    fn prepare(&mut self, order: &Order, begun: Option<Box<Resetting>>) -> Result<(Box<Resetting>, bool), Fault> {
+    fn prepare(&mut self, order: &Order, begun: Option<Box<Resetting>>) -> Result<Progress, Fault> {
         let mut resetting = begun.map_or_else(|| self.begin_reset(order), Ok)?;
         let has_more = self.reset_piece(order, &mut resetting)?;
-        if resetting.unwritten_bytes() < PIECES_PER_WRITE * self.context.config.reset_piece_bytes {
-            return Ok((resetting, has_more));
+        if resetting.unwritten_bytes() < self.ahead_bytes_min() {
+            return Ok(if has_more { Progress::Unfinished(resetting) } else { Progress::Prepared(resetting) });
         }
         Reached::ResetWentAhead.note();
+        if resetting.batches.last().is_some_and(|batch| batch.first >= order.fork()) {
+            Reached::ReappliedWentAhead.note();
+        }
         self.write_ahead(&mut resetting);
         self.resets.written_seq = self.next_seq;
-        Ok((resetting, true))
+        Ok(Progress::Unfinished(resetting))
     }
 }

@@ -23,7 +23,10 @@ impl Leader {
     pub(super) fn reset(&mut self, caller: &Caller, request: ResetWorkflowExecutionRequest) -> Result<Answer, Fault> {
         let execution = named(request.workflow_execution.clone())?;
         let workflow = caller.workflow(&execution.workflow_id);
-        let base = self.resolve(&workflow, &execution.run_id)?;
+        // If it names no run, its event is one of the run that was current when it first came.
+        let meant = self.resets.orders(&workflow).find(|order| order.request == request);
+        let run_id = meant.map_or(execution.run_id, |order| order.base.run_id.as_str().to_owned());
+        let base = self.resolve(&workflow, &run_id)?;
         let fork = request.workflow_task_finish_event_id;
         if fork <= 1 || fork >= self.state(&base).reset_end() {
             return Err(invalid("Workflow task finish ID must be > 1 && <= workflow last event ID."));

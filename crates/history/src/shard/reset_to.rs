@@ -27,8 +27,9 @@ impl Leader {
             return Ok(answer);
         }
         // The last task of a run that goes on is another one each time.
-        if let Some(request) = self.resets.request(&workflow, &request.request_id) {
-            return self.reset(caller, request);
+        let under_way = self.resets.orders(&workflow).find(|order| order.request.request_id == request.request_id);
+        if let Some(order) = under_way {
+            return self.reset(caller, order.request.clone());
         }
         let base = self.resolve(&workflow, &execution.run_id)?;
         let (run_id, event_id) = self.reset_event(&base, &options)?;

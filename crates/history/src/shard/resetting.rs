@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use api::Error;
+use base::Planted;
 use execution::workflow::{Change, Command, Excluded, Fork, Rebuild, Rebuilt, Reply, Reset};
 use temporalio_protos::temporal::api::history::v1::HistoryEvent;
 use temporalio_protos::temporal::api::history::v1::history_event::Attributes;
@@ -29,6 +30,7 @@ const ORPHANED_AFTER: Duration = Duration::from_secs(600);
 /// What a read counts for beside its events: it may have to find a run.
 const READ_BYTES: usize = 8 << 10;
 const EVENTS_PER_READ: i64 = 1024;
+const PIECES_PER_WRITE: usize = 8;
 
 /// A request, and the run that it meant when it came. Its fork is within that.
 #[derive(PartialEq)]
@@ -52,7 +54,7 @@ pub(super) struct Resetting {
 }
 
 impl Order {
-    fn fork(&self) -> i64 {
+    pub(super) fn fork(&self) -> i64 {
         self.request.workflow_task_finish_event_id
     }
 
@@ -116,7 +118,8 @@ impl Leader {
             let is_copied = resetting.rebuild.is_some();
             let end = if is_copied { order.fork() } else { self.state(&run).next_event_id() };
             if first >= end {
-                resetting.next.take_if(|_| self.state(&run).delete_after().is_some());
+                let is_missed = Planted::ResetMissesLatecomers.is_on() && resetting.removal.is_some();
+                resetting.next.take_if(|_| self.state(&run).delete_after().is_some() || is_missed);
                 break;
             }
             if bytes >= self.context.config.reset_piece_bytes {
@@ -185,11 +188,16 @@ impl Leader {
         if let Reply::Refused(rejection) = self.step(&mut resetting.new, Command::Reapply(events))? {
             return Err(error::rejected(rejection).into());
         }
-        if resetting.reapplied_bytes >= self.context.config.batch_bytes_max {
+        if resetting.reapplied_bytes >= self.ahead_bytes_min() {
             resetting.reapplied_bytes = 0;
             resetting.batches.extend(take_events(&mut resetting.new));
         }
         Ok(())
+    }
+
+    /// Rows go ahead when they have so much.
+    pub(super) fn ahead_bytes_min(&self) -> usize {
+        self.context.config.reset_piece_bytes.saturating_mul(PIECES_PER_WRITE)
     }
 
     pub(super) fn write_ahead(&mut self, resetting: &mut Resetting) {

@@ -15,9 +15,10 @@ use temporalio_protos::temporal::api::workflowservice::v1 as wf;
 use tokio::time::sleep;
 use uuid::Uuid;
 
-use crate::big::{HISTORY_TABLE, TIMER_TABLE};
+use crate::big::TIMER_TABLE;
 use crate::chains::{signals, up_to};
 use crate::client::{Client, QUEUE, execution};
+use crate::reset_children::continue_as_new;
 use crate::resets::{delete, reset};
 use crate::retention::{keys, rows};
 use crate::world::{Life, World};
@@ -30,15 +31,15 @@ const LAST_TASK: i64 = SIGNALS as i64 + 7;
 /// Until what went ahead in vain is removed.
 const ORPHANED: Duration = Duration::from_secs(601);
 
-async fn send(client: &Client, numbers: Range<usize>) {
+async fn send(client: &Client, id: &str, numbers: Range<usize>) {
     for number in numbers {
         let request = wf::SignalWorkflowExecutionRequest {
-            workflow_execution: Some(execution("w", "")),
+            workflow_execution: Some(execution(id, "")),
             signal_name: number.to_string(),
             input: Some(Payloads { payloads: vec![Payload { data: vec![7; SIGNAL_BYTES], ..Payload::default() }] }),
             ..Default::default()
         };
-        client.raw("w", Request::Signal(request)).await.unwrap();
+        client.raw(id, Request::Signal(request)).await.unwrap();
     }
 }
 
@@ -49,22 +50,21 @@ async fn work(client: &Client) {
 /// With the workflow `w`, and its run id. A read is one signal.
 fn world() -> (World, String) {
     let mut world = World::new();
-    let config = &mut world.config;
-    (config.reset_piece_bytes, config.history_page_bytes_max, config.batch_bytes_max) = (4 << 10, 4 << 10, 32 << 10);
+    (world.config.reset_piece_bytes, world.config.history_page_bytes_max) = (4 << 10, 4 << 10);
     let base = world.live(async |life| {
         let base = life.client.start("w").await;
         work(&life.client).await;
-        send(&life.client, 0..SIGNALS).await;
+        send(&life.client, "w", 0..SIGNALS).await;
         work(&life.client).await;
         base
     });
     (world, base)
 }
 
-/// In batches, once the shard has its log applied.
-async fn events_stored(life: &Life) -> usize {
+/// Of all tables, once the shard has its log applied.
+async fn rows_stored(life: &Life) -> usize {
     life.client.describe("w").await.unwrap();
-    keys(life).await.iter().filter(|key| key[2] == HISTORY_TABLE).count()
+    rows(life).await
 }
 
 /// Its shard has seen it, and has prepared it.
@@ -87,14 +87,15 @@ fn others_are_served_meanwhile_and_what_they_send_comes_along() {
             assert!(read() - before < SIGNALS / 4, "{} signals were read before the other's turn", read() - before);
             // The request is not looked after meanwhile, so that what is prepared for it falls behind.
             sleep(Duration::from_secs(5)).await;
-            send(client, SIGNALS..2 * SIGNALS).await;
+            send(client, "w", SIGNALS..2 * SIGNALS).await;
             let new = resetting.await.unwrap();
             let wakes_it =
                 |key: &[u8]| key[2] == TIMER_TABLE && key.ends_with(Uuid::parse_str(&new).unwrap().as_bytes());
             assert!(!keys(life).await.iter().any(|key| wakes_it(key)), "the wake-up for what went ahead is left");
             sleep(ORPHANED).await;
             assert_eq!(signals(client, &new).await, up_to(2 * SIGNALS));
-            let (old, new) = (client.events_of_run("w", &base).await, client.events_of_run("w", &new).await);
+            let (old, new) =
+                (client.events_of_all_pages("w", &base).await, client.events_of_all_pages("w", &new).await);
             let copied = usize::try_from(fork - 1).unwrap();
             assert!(old[..copied] == new[..copied]);
         });
@@ -117,22 +118,69 @@ fn no_more_is_read_while_the_store_lacks_what_went_ahead() {
 }
 
 #[test]
+fn a_node_prepares_two_at_a_time() {
+    let mut world = World::new();
+    (world.shards, world.config.reset_piece_bytes, world.config.history_page_bytes_max) = (8, 4 << 10, 4 << 10);
+    let ids: Vec<_> = (0..12).map(|number| format!("w{number}")).collect();
+    world.live(async |life| {
+        for id in &ids {
+            life.client.start(id).await;
+            work(&life.client).await;
+            send(&life.client, id, 0..10).await;
+            work(&life.client).await;
+        }
+    });
+    world.live(async |life| {
+        let read = || world.counts.scanned_bytes.load(Ordering::Relaxed) / SIGNAL_BYTES;
+        join_all(ids.iter().map(async |id| life.client.describe(id).await.unwrap())).await;
+        let (before, mut all) = (read(), pin!(join_all(ids.iter().map(|id| reset(&life.client, id, "", 17, "r")))));
+        // Each that has a place reads what goes ahead at once, which is four signals, and waits for the store.
+        world.counts.is_full.store(true, Ordering::Relaxed);
+        assert!(tokio::time::timeout(Duration::from_secs(3), all.as_mut()).await.is_err());
+        assert_eq!((read() - before) / 4, 2, "{} signals were read", read() - before);
+        world.counts.is_full.store(false, Ordering::Relaxed);
+        assert!(all.await.iter().all(Result::is_ok));
+    });
+    assert!(crate::counted("perpetuo_shard_resets_in_line") >= 12);
+}
+
+#[test]
+fn one_that_names_no_run_keeps_to_the_one_that_was_current_when_it_came() {
+    let (mut world, base) = world();
+    world.config.limits.continue_as_new_interval_min = Duration::ZERO;
+    world.live(async |life| {
+        let client = &life.client;
+        client.describe("w").await.unwrap();
+        let mut resetting = pin!(reset(client, "w", "", FIRST_TASK, "r"));
+        assert!(matches!(select(resetting.as_mut(), pin!(client.describe("w"))).await, Either::Right((Ok(_), _))));
+        // The request is not looked after until there is another run, which has such an event, too.
+        send(client, "w", SIGNALS..SIGNALS + 1).await;
+        client.complete(&client.poll_workflow(QUEUE).await, vec![continue_as_new()]).await.unwrap();
+        work(client).await;
+        send(client, "w", SIGNALS + 1..SIGNALS + 2).await;
+        let new = resetting.await.unwrap();
+        assert!(client.events_of_all_pages("w", &new).await[0] == client.events_of_all_pages("w", &base).await[0]);
+        assert_eq!(signals(client, &new).await, up_to(SIGNALS + 2));
+    });
+}
+
+#[test]
 fn what_went_ahead_in_vain_is_removed_by_this_leader_or_the_next() {
     for is_killed in [false, true] {
         let (world, _) = world();
         let before = world.live(async |life| {
-            let before = events_stored(life).await;
+            let before = rows_stored(life).await;
             give_up(life, reset(&life.client, "w", "", LAST_TASK, "r")).await;
-            assert!(events_stored(life).await > before + SIGNALS / 2);
+            assert!(rows_stored(life).await > before + SIGNALS / 2);
             if !is_killed {
                 sleep(ORPHANED).await;
-                assert_eq!(events_stored(life).await, before);
+                assert_eq!(rows_stored(life).await, before);
             }
             before
         });
         world.live(async |life| {
             sleep(ORPHANED).await;
-            assert_eq!(events_stored(life).await, before);
+            assert_eq!(rows_stored(life).await, before);
             assert_eq!(signals(&life.client, "").await, up_to(SIGNALS));
         });
     }
@@ -155,11 +203,11 @@ fn what_went_ahead_takes_no_room_from_others_that_wait_for_their_requests() {
 fn one_whose_rows_were_removed_when_the_clock_jumped_begins_anew() {
     let (world, _) = world();
     let new = world.live(async |life| {
-        let before = events_stored(life).await;
+        let before = rows_stored(life).await;
         give_up(life, reset(&life.client, "w", "", LAST_TASK, "r")).await;
         world.ahead_millis.store(ORPHANED.as_secs() * 1000, Ordering::Relaxed);
         sleep(Duration::from_secs(5)).await;
-        assert_eq!(events_stored(life).await, before);
+        assert_eq!(rows_stored(life).await, before);
         reset(&life.client, "w", "", LAST_TASK, "r").await.unwrap()
     });
     world.live(async |life| assert_eq!(signals(&life.client, &new).await, up_to(SIGNALS)));
@@ -192,10 +240,10 @@ fn a_job_keeps_to_the_task_that_was_the_last_when_it_came() {
         let options = ResetOptions { target: Some(reset_options::Target::LastWorkflowTask(())), ..Default::default() };
         let of_job = Request::ResetTo(ResetTo { request: Some(Box::new(request)), options: Some(options) });
         give_up(life, client.raw("w", of_job.clone())).await;
-        send(client, SIGNALS..SIGNALS + 1).await;
+        send(client, "w", SIGNALS..SIGNALS + 1).await;
         work(client).await;
         client.raw("w", of_job).await.unwrap();
-        let events = client.events_of_run("w", "").await;
+        let events = client.events_of_all_pages("w", "").await;
         let fork = events
             .iter()
             .find(|event| matches!(event.attributes, Some(Attributes::WorkflowTaskFailedEventAttributes(_))));

@@ -47,6 +47,7 @@ impl Clock for TestClock {
 pub(crate) struct World {
     pub(crate) node: NodeId,
     pub(crate) members: Vec<Member>,
+    pub(crate) shards: u32,
     pub(crate) disk: MemoryDisk,
     pub(crate) kv: MemoryKv,
     pub(crate) counts: Arc<Counts>,
@@ -90,6 +91,7 @@ impl World {
         Self {
             node: NodeId(1),
             members: vec![Member { id: NodeId(1), peer_address: String::new() }],
+            shards: 2,
             disk: MemoryDisk::new(),
             kv: MemoryKv::new(),
             counts: Arc::default(),
@@ -137,7 +139,7 @@ impl World {
             about: cluster::About::default(),
             founding: None,
             listen: None,
-            shards: 2,
+            shards: self.shards,
             consensus: consensus::Config::default(),
             namespaces: vec!["default".into(), "other".into()],
             namespace_retention: self.retention,
