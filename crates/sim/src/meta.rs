@@ -51,6 +51,7 @@ const QUICK: &[Planted] = &[
     Planted::SkipEventsMeanwhile,
     Planted::SkipEventBackwards,
     Planted::FrontTooFar,
+    Planted::ResetMissesLatecomers,
 ];
 /// Seeds that have found what the first ones do not: they are tried before the others.
 const HINTS: &[(Planted, u64)] = &[

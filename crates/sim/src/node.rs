@@ -20,7 +20,7 @@ use crate::clock::elapsed;
 use crate::machine::Machine;
 use crate::moves::Moves;
 use crate::net::SimNet;
-use crate::program::is_cramped;
+use crate::program::{has_long_resets, is_cramped};
 use crate::record::{Event, Record};
 use crate::run::{FOUNDERS, GRPC_PORT, node_name};
 use crate::shortage::Shortage;
@@ -262,8 +262,7 @@ fn configure(options: &mut Options, seed: u64) {
     if is_cramped(seed) {
         (options.history.answers_bytes_max, options.released_bytes_min) = (1, 1);
     }
-    // Each reset is a long one.
-    if seed % 5 == 3 {
+    if has_long_resets(seed) {
         options.history.reset_piece_bytes = 1;
     }
     // The toll is due after each answer.

@@ -178,6 +178,13 @@ pub(crate) struct Script {
     pub(crate) is_watched: bool,
     /// So many more users make every second query, at the same moment.
     pub(crate) query_company: usize,
+    /// So many users signal the base of [`RESET`] while it is reset.
+    pub(crate) reset_company: usize,
+}
+
+/// Whether a node with the settings of this seed takes each reset for a long one, whose rows go ahead.
+pub(crate) fn has_long_resets(seed: u64) -> bool {
+    seed % 5 == 3
 }
 
 /// Whether all answers and tasks count as large, and a node has room for one of each kind.
@@ -220,6 +227,7 @@ impl Script {
             programs: (0..WORKFLOWS).map(|index| program(seed, index)).collect(),
             crowd: crowd(seed),
             query_company: if is_cramped(seed) { 3 } else { 0 },
+            reset_company: if has_long_resets(seed) { 2 } else { 0 },
             parents: (0..PARENTS).map(|index| parent(seed, index)).collect(),
             updated: Updated {
                 workflow_id: "updated".to_owned(),

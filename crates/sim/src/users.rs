@@ -74,7 +74,8 @@ fn stories(script: &Rc<Script>, mut user: impl FnMut() -> User) -> Vec<(String, 
     add("children", Box::pin(user().has_children(Rc::clone(script))));
     add("cancels", Box::pin(user().cancels(Rc::clone(script))));
     add("terminates", Box::pin(user().terminates(Rc::clone(script))));
-    add("resets", Box::pin(user().resets(Rc::clone(script))));
+    let company = (0..script.reset_company).map(|_| user()).collect();
+    add("resets", Box::pin(user().resets(Rc::clone(script), company)));
     add("chains", Box::pin(user().chains(Rc::clone(script))));
     add("fails", Box::pin(user().fails(Rc::clone(script))));
     add("recurs", Box::pin(user().recurs(Rc::clone(script))));

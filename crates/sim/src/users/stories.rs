@@ -3,6 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use futures_util::future::{join, join_all};
 use temporalio_protos::temporal::api::enums::v1::{EventType, ParentClosePolicy};
 
 use super::{OBSERVE_PAUSE, User};
@@ -14,6 +15,8 @@ use crate::program::{
 use crate::record::Event;
 use crate::workflow::{REFUSED, SLOW};
 
+/// Of each user, one after the other: for longer than a reset takes that is not disturbed.
+const SIGNALS_MEANWHILE: usize = 6;
 /// Of who watches.
 const GLANCE_PAUSE: Duration = Duration::from_millis(20);
 const GLANCE_TIMEOUT: Duration = Duration::from_millis(150);
@@ -115,8 +118,8 @@ impl User {
         self.follow(TERMINATED).await;
     }
 
-    /// Signals before and after a reset are all there in the end.
-    pub(super) async fn resets(mut self, script: Rc<Script>) {
+    /// Signals before, during and after a reset are all there in the end.
+    pub(super) async fn resets(mut self, script: Rc<Script>, company: Vec<Self>) {
         tokio::time::sleep(script.pauses[2] / 2).await;
         let Some(base) = self.start(RESET, WAITING, 0).await else { return };
         tokio::time::sleep(script.pauses[2] / 2).await;
@@ -131,11 +134,19 @@ impl User {
                 break first.event_id;
             }
         };
-        self.reset(RESET, &base, completed).await;
+        let meanwhile = company.into_iter().enumerate().map(|(number, user)| user.signals_base(&base, number));
+        join(self.reset(RESET, &base, completed), join_all(meanwhile)).await;
         self.signal(RESET, "after").await;
         self.signal(RESET, FINISH).await;
         if self.conclude(RESET, &base).await {
             self.follow(RESET).await;
+        }
+    }
+
+    /// They name the run: one that was sent again might else reach the new run, which has it already, under no id.
+    async fn signals_base(mut self, base: &str, number: usize) {
+        for index in 0..SIGNALS_MEANWHILE {
+            self.signal_run(RESET, base, &format!("meanwhile-{number}-{index}")).await;
         }
     }
 
