@@ -14,6 +14,7 @@ copied-3    16 of the first kind through one of three nodes with 8 shards; the m
 import asyncio
 import time
 import uuid
+from collections import Counter
 from datetime import timedelta
 from functools import partial
 
@@ -63,11 +64,12 @@ async def describe(fleet: Fleet, number: int):
     return (await fleet.service.describe_workflow_execution(request)).workflow_execution_info
 
 
-async def reset(fleet: Fleet, fork: int, number: int) -> None:
-    """It is repeated when its time is over, as by the SDK for Go."""
+async def reset(fleet: Fleet, fork: int, calls: Counter, number: int) -> None:
+    """It is called again when its 10 s are over, as by the SDK for Go."""
     request = wf.ResetWorkflowExecutionRequest(**named(number), workflow_task_finish_event_id=fork, request_id=str(number))
     async with asyncio.timeout(PATIENCE_SECONDS):
         while True:
+            calls[number] += 1
             try:
                 await fleet.service.reset_workflow_execution(request, timeout=timedelta(seconds=10))
                 return
@@ -94,8 +96,8 @@ async def measure(server: Node | Cluster, row: str, runs: int, at_once: int) -> 
     await asyncio.sleep(REST_SECONDS)
     for pid in pids:
         forget_peak(pid)
-    cpu, begun, slowest = cpu_seconds(pids), time.monotonic(), 0.0
-    resets = asyncio.ensure_future(job(fleet) if row == "job" else for_all(at_once, partial(reset, fleet, 4 if row == "reapplied" else last_task), runs))
+    cpu, begun, slowest, calls = cpu_seconds(pids), time.monotonic(), 0.0, Counter()
+    resets = asyncio.ensure_future(job(fleet) if row == "job" else for_all(at_once, partial(reset, fleet, 4 if row == "reapplied" else last_task, calls), runs))
     while not resets.done():
         asked = time.monotonic()
         await fleet.start(uuid.uuid4().int)
@@ -103,6 +105,8 @@ async def measure(server: Node | Cluster, row: str, runs: int, at_once: int) -> 
         await asyncio.wait([resets], timeout=0.005)
     await resets
     report = dict(zip(TOLD, (time.monotonic() - begun, cpu_seconds(pids) - cpu, slowest * 1e3, max(map(peak_bytes, pids)) / 1e6)))
+    if calls:
+        report |= {"calls each": calls.total() / runs, "calls of the last": max(calls.values())}
     for number, base in enumerate(bases):
         new = await describe(fleet, number)
         assert new.execution.run_id != base.execution.run_id and new.history_size_bytes > 0.9 * base.history_size_bytes, (base, new)
