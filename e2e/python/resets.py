@@ -64,6 +64,12 @@ async def describe(fleet: Fleet, number: int):
     return (await fleet.service.describe_workflow_execution(request)).workflow_execution_info
 
 
+def is_out_of_time(error: RPCError) -> bool:
+    """Three clocks run out at about once: those of the client, of the leader, and of a node between them."""
+    is_of_node_between = (error.status, error.message) == (RPCStatusCode.UNAVAILABLE, "no answer in time")
+    return is_of_node_between or error.status in (RPCStatusCode.CANCELLED, RPCStatusCode.DEADLINE_EXCEEDED)
+
+
 async def reset(fleet: Fleet, fork: int, calls: Counter, number: int) -> None:
     """It is called again when its 10 s are over, as by the SDK for Go."""
     request = wf.ResetWorkflowExecutionRequest(**named(number), workflow_task_finish_event_id=fork, request_id=str(number))
@@ -74,7 +80,7 @@ async def reset(fleet: Fleet, fork: int, calls: Counter, number: int) -> None:
                 await fleet.service.reset_workflow_execution(request, timeout=timedelta(seconds=10))
                 return
             except RPCError as error:
-                if error.status not in (RPCStatusCode.CANCELLED, RPCStatusCode.DEADLINE_EXCEEDED):
+                if not is_out_of_time(error):
                     raise
 
 
