@@ -106,6 +106,8 @@ defects! {
     FrontTooFar,
     /// A long reset that has come to the end of its base does not look there again.
     ResetMissesLatecomers,
+    /// The run that a reset makes does not know the request ids of the signals that it gets from others.
+    ResetForgetsSignals,
 }
 
 impl Planted {

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use api::Error;
 use base::Planted;
-use execution::workflow::{Change, Command, Excluded, Fork, Rebuild, Rebuilt, Reply, Reset};
+use execution::workflow::{Change, Command, Excluded, Fork, Rebuild, Rebuilt, Reply, Reset, RowKey};
 use temporalio_protos::temporal::api::history::v1::HistoryEvent;
 use temporalio_protos::temporal::api::history::v1::history_event::Attributes;
 use temporalio_protos::temporal::api::workflowservice::v1::ResetWorkflowExecutionRequest;
@@ -78,8 +78,9 @@ impl Resetting {
     /// What it holds, by its length when it is written.
     pub(super) fn bytes(&self) -> usize {
         let rows: BTreeSet<_> = self.new.rows.iter().collect();
-        let state: usize = rows.into_iter().filter_map(|row| self.new.state.encode_row(row)).map(|row| row.len()).sum();
-        state + self.unwritten_bytes() + self.reapplied_bytes
+        // A receipt is all key.
+        let length = |row: &RowKey| Some(self.new.state.encode_row(row)?.len() + row.to_bytes().len());
+        rows.into_iter().filter_map(length).sum::<usize>() + self.unwritten_bytes() + self.reapplied_bytes
     }
 
     /// Just after its last piece: whether it has followed the base up to this run, which is open.

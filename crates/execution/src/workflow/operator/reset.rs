@@ -10,13 +10,13 @@
 //!
 //! The fork must lie within a workflow task: after it was scheduled, before its outcome. The
 //! copied events are folded into a state as if the new run had lived them; what history does
-//! not show (attempts, heartbeats, sticky queue, request ids of signals) starts over.
-//! Activities that were pending at the fork are offered again, timers keep their time, and
-//! the timeouts of the run count from the reset.
+//! not show (attempts, heartbeats, sticky queue) starts over. Activities that were pending at
+//! the fork are offered again, timers keep their time, and the timeouts of the run count from
+//! the reset. A signal that is copied or sent again comes with its receipt.
 
 use std::collections::BTreeSet;
 
-use base::{RunId, Timestamp};
+use base::{Planted, RunId, Timestamp};
 use temporalio_protos::temporal::api::enums::v1::{
     ResetReapplyExcludeType, ResetReapplyType, UpdateAdmittedEventOrigin, WorkflowTaskFailedCause,
 };
@@ -122,6 +122,9 @@ impl Rebuild {
             Some(A::WorkflowTaskCompletedEventAttributes(a)) => completed = Some(a.clone()),
             Some(A::WorkflowTaskScheduledEventAttributes(_)) => self.started_event_id = 0,
             _ => {}
+        }
+        if let Some(receipt) = event.attributes.as_ref().and_then(receipt_of) {
+            self.change(&Change::Note(receipt));
         }
         self.change(&Change::Event(Box::new(event)));
         let Some(completed) = completed else { return };
@@ -273,12 +276,23 @@ pub(crate) fn reapply(step: &mut Step<'_>, events: Vec<HistoryEvent>) -> Reply {
         {
             continue;
         }
+        if let Some(receipt) = receipt_of(&attributes) {
+            step.note(receipt);
+        }
         let mut event = draft(step.now, attributes);
         event.links = old.links;
         event.worker_may_ignore = old.worker_may_ignore;
         step.happened(event);
     }
     Reply::Empty
+}
+
+/// Of a signal. Its sender may have got no answer; if it names no run, its repetition comes to the new one.
+/// The incumbent takes that for another signal, unless it has `history.enableCHASMSignalBacklinks`.
+fn receipt_of(attributes: &Attributes) -> Option<Note> {
+    let Attributes::WorkflowExecutionSignaledEventAttributes(signal) = attributes else { return None };
+    let is_known = !signal.request_id.is_empty() && !Planted::ResetForgetsSignals.is_on();
+    is_known.then(|| Note::SignalRequested { request_id: signal.request_id.clone() })
 }
 
 /// Whether the event tells what came of something that the run asked of another one.
