@@ -160,7 +160,7 @@ table! {
         SHARD_LINGERED_STARTS: Counter = "perpetuo_shard_lingered_starts" [];
         /// Times that a task of 32 KiB or more has had to wait before it began, since others on their way to workers had half of `limits.in-flight-size`.
         TASKS_IN_LINE: Counter = "perpetuo_shard_tasks_in_line" [];
-        /// Times that a request for a reset has had to wait while 128 KiB of history or more were read for it, or for others before it.
+        /// Times that a request for a reset has had to wait while it, or others before it, were prepared in pieces: for about 128 KiB of history or more, where each run counts for at least 8 KiB.
         RESETS_IN_LINE: Counter = "perpetuo_shard_resets_in_line" [];
         /// Results of queries of 32 KiB or more that were dropped, since others on their way to callers had a quarter of `limits.in-flight-size`. A worker is asked once more.
         QUERIES_REPEATED: Counter = "perpetuo_shard_queries_repeated" [];

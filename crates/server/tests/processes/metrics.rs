@@ -15,15 +15,15 @@ use temporalio_protos::temporal::api::command::v1::{
     StartTimerCommandAttributes, UpsertWorkflowSearchAttributesCommandAttributes,
 };
 use temporalio_protos::temporal::api::common::v1::{
-    ActivityType, Memo, Payload, RetryPolicy, SearchAttributes, WorkflowExecution, WorkflowType,
+    ActivityType, Memo, Payload, Payloads, RetryPolicy, SearchAttributes, WorkflowExecution, WorkflowType,
 };
 use temporalio_protos::temporal::api::enums::v1::{CommandType, WorkflowTaskFailedCause};
 use temporalio_protos::temporal::api::taskqueue::v1::TaskQueue;
 use temporalio_protos::temporal::api::workflowservice::v1::{
     DescribeWorkflowExecutionRequest, ListWorkflowExecutionsRequest, PollActivityTaskQueueRequest,
     PollActivityTaskQueueResponse, PollWorkflowTaskQueueRequest, PollWorkflowTaskQueueResponse,
-    RequestCancelWorkflowExecutionRequest, RespondWorkflowTaskCompletedRequest, RespondWorkflowTaskFailedRequest,
-    StartWorkflowExecutionRequest, TerminateWorkflowExecutionRequest,
+    RequestCancelWorkflowExecutionRequest, ResetWorkflowExecutionRequest, RespondWorkflowTaskCompletedRequest,
+    RespondWorkflowTaskFailedRequest, StartWorkflowExecutionRequest, TerminateWorkflowExecutionRequest,
 };
 
 use crate::process;
@@ -31,8 +31,8 @@ use crate::start_dev::{Server, start};
 
 /// What only a cluster, certificates or trouble can move; `e2e/python/ops/monitoring.py` has those. Archives are in
 /// `e2e/python/archive.py`, stalls in `e2e/python/ops/stalled.py`, cold reads in `crates/storage/tests/suite/disk.rs`,
-/// garbage in `crates/server/tests/disk/small.rs`, lingering and lines in `crates/history/tests/shard` (`linger.rs`, `large_tasks.rs`, `long_resets.rs`, `queries.rs`),
-/// shortened errors in `crates/frontend/tests/suite/http2.rs`.
+/// garbage in `crates/server/tests/disk/small.rs`, lingering and lines in `crates/history/tests/shard` (`linger.rs`, `large_tasks.rs`, `queries.rs`),
+/// shortened errors in `crates/frontend/tests/suite/http2.rs`. Resets have a test of their own here.
 const ELSEWHERE: &[&str] = &[
     "archiver_archive_target_latency",
     "cache_miss",
@@ -76,6 +76,11 @@ fn page(address: &str, path: &str) -> (String, String) {
     stream.read_to_string(&mut answer).expect("text");
     let (head, body) = answer.split_once("\r\n\r\n").expect("a head");
     (head.lines().next().unwrap_or_default().to_owned(), body.to_owned())
+}
+
+fn metrics_address(server: &Server) -> String {
+    let line = server.banner.lines().find(|line| line.starts_with("Temporal Metrics:")).expect("it is told");
+    line.split("http://").nth(1).and_then(|url| url.strip_suffix("/metrics")).expect("a URL").to_owned()
 }
 
 /// The sum of all series of each name.
@@ -129,6 +134,16 @@ fn activity(id: &str, limits: [i64; 4]) -> Command {
         retry_policy: Some(RetryPolicy { maximum_attempts: 1, ..RetryPolicy::default() }),
         ..ScheduleActivityTaskCommandAttributes::default()
     }))
+}
+
+fn continue_as_new(id: &str) -> Command {
+    command(Attributes::ContinueAsNewWorkflowExecutionCommandAttributes(
+        ContinueAsNewWorkflowExecutionCommandAttributes {
+            workflow_type: Some(WorkflowType { name: "Deed".to_owned() }),
+            task_queue: queue(id),
+            ..ContinueAsNewWorkflowExecutionCommandAttributes::default()
+        },
+    ))
 }
 
 fn start_request(id: &str, timeout_seconds: i64) -> StartWorkflowExecutionRequest {
@@ -235,17 +250,7 @@ impl Client {
             }))],
         )
         .await;
-        self.perform(
-            "again",
-            vec![command(Attributes::ContinueAsNewWorkflowExecutionCommandAttributes(
-                ContinueAsNewWorkflowExecutionCommandAttributes {
-                    workflow_type: Some(WorkflowType { name: "Deed".to_owned() }),
-                    task_queue: queue("again"),
-                    ..ContinueAsNewWorkflowExecutionCommandAttributes::default()
-                },
-            ))],
-        )
-        .await;
+        self.perform("again", vec![continue_as_new("again")]).await;
         let execution = |id: &str| Some(WorkflowExecution { workflow_id: id.to_owned(), run_id: String::new() });
         let namespace = || "default".to_owned();
         self.start("cancel", 3600).await;
@@ -312,6 +317,28 @@ impl Client {
         }
     }
 
+    /// Makes a chain whose first run has an input of that size, and resets it to its first task.
+    async fn reset(&self, id: &str, input_bytes: usize, later_runs: usize) {
+        let input = Some(Payloads { payloads: vec![Payload { data: vec![7; input_bytes], ..Payload::default() }] });
+        let start = StartWorkflowExecutionRequest { input, ..start_request(id, 3600) };
+        let _: Answer = self.0.call("StartWorkflowExecution", &start).await;
+        let mut task = self.poll(id).await;
+        let workflow_execution = task.workflow_execution.clone();
+        for _ in 0..later_runs {
+            self.complete(task, vec![continue_as_new(id)]).await;
+            task = self.poll(id).await;
+        }
+        self.complete(task, Vec::new()).await;
+        let request = ResetWorkflowExecutionRequest {
+            namespace: "default".to_owned(),
+            workflow_execution,
+            workflow_task_finish_event_id: 4,
+            request_id: "reset".to_owned(),
+            ..ResetWorkflowExecutionRequest::default()
+        };
+        let _: Answer = self.0.call("ResetWorkflowExecution", &request).await;
+    }
+
     /// Polls that wait in vain, for ever.
     async fn idle(&self) {
         let namespace = "default".to_owned();
@@ -352,8 +379,7 @@ async fn every_metric_moves() {
         "--search-attribute",
         "Note=Keyword",
     ]);
-    let line = server.banner.lines().find(|line| line.starts_with("Temporal Metrics:")).expect("it is told");
-    let address = line.split("http://").nth(1).and_then(|url| url.strip_suffix("/metrics")).expect("a URL").to_owned();
+    let address = metrics_address(&server);
     let mut stranger = TcpStream::connect(&server.address).expect("the port is open");
     stranger.write_all(b"hello").expect("it listens");
     let client = Client(server);
@@ -370,6 +396,18 @@ async fn every_metric_moves() {
     assert_eq!(page(&address, "/livez"), ("HTTP/1.1 200 OK".to_owned(), "ok\n".to_owned()));
     assert!(page(&address, "/readyz?verbose").1.contains("[+] quorum: ok\n"));
     assert_eq!(page(&address, "/nothing").0, "HTTP/1.1 404 Not Found");
+}
+
+/// The bounds are those that `docs/compatibility.md` tells.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_long_reset_counts_once_and_a_short_one_does_not() {
+    let client = Client(start(&["--dynamic-config-value", "history.workflowIdReuseMinimalInterval=\"0s\""]));
+    let address = metrics_address(&client.0);
+    for (input_kib, later_runs, so_far) in [(100, 0, 0.0), (128, 0, 1.0), (0, 10, 1.0), (0, 16, 2.0)] {
+        let id = format!("{input_kib} KiB and {later_runs} later runs");
+        client.reset(&id, input_kib << 10, later_runs).await;
+        assert_eq!(sums(&address).get("perpetuo_shard_resets_in_line").copied().unwrap_or(0.0), so_far, "{id}");
+    }
 }
 
 /// Series of the official dashboard that are not on the page.
