@@ -52,6 +52,7 @@ const QUICK: &[Planted] = &[
     Planted::SkipEventBackwards,
     Planted::FrontTooFar,
     Planted::ResetMissesLatecomers,
+    Planted::ResetForgetsSignals,
 ];
 /// Seeds that have found what the first ones do not: they are tried before the others.
 const HINTS: &[(Planted, u64)] = &[

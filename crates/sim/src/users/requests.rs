@@ -56,13 +56,9 @@ impl User {
     }
 
     pub(super) async fn signal(&mut self, workflow_id: &str, name: &str) {
-        self.signal_run(workflow_id, "", name).await;
-    }
-
-    pub(super) async fn signal_run(&mut self, workflow_id: &str, run_id: &str, name: &str) {
         let request = wf::SignalWorkflowExecutionRequest {
             namespace: NAMESPACE.to_owned(),
-            workflow_execution: Some(WorkflowExecution { run_id: run_id.to_owned(), ..current(workflow_id) }),
+            workflow_execution: Some(current(workflow_id)),
             signal_name: name.to_owned(),
             request_id: format!("{workflow_id}-{name}"),
             identity: IDENTITY.to_owned(),

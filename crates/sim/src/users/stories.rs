@@ -118,7 +118,7 @@ impl User {
         self.follow(TERMINATED).await;
     }
 
-    /// Signals before, during and after a reset are all there in the end.
+    /// Signals before, during and after a reset are all there in the end, and once.
     pub(super) async fn resets(mut self, script: Rc<Script>, company: Vec<Self>) {
         tokio::time::sleep(script.pauses[2] / 2).await;
         let Some(base) = self.start(RESET, WAITING, 0).await else { return };
@@ -134,8 +134,10 @@ impl User {
                 break first.event_id;
             }
         };
-        let meanwhile = company.into_iter().enumerate().map(|(number, user)| user.signals_base(&base, number));
+        let meanwhile = company.into_iter().enumerate().map(|(number, user)| user.signals_meanwhile(number));
         join(self.reset(RESET, &base, completed), join_all(meanwhile)).await;
+        // As if its answer had been lost, and the repetition had been slow.
+        self.signal(RESET, "before").await;
         self.signal(RESET, "after").await;
         self.signal(RESET, FINISH).await;
         if self.conclude(RESET, &base).await {
@@ -143,10 +145,9 @@ impl User {
         }
     }
 
-    /// They name the run: one that was sent again might else reach the new run, which has it already, under no id.
-    async fn signals_base(mut self, base: &str, number: usize) {
+    async fn signals_meanwhile(mut self, number: usize) {
         for index in 0..SIGNALS_MEANWHILE {
-            self.signal_run(RESET, base, &format!("meanwhile-{number}-{index}")).await;
+            self.signal(RESET, &format!("meanwhile-{number}-{index}")).await;
         }
     }
 
