@@ -7,6 +7,7 @@ It needs the packages of `requirements.txt`. It takes turns with the build BEFOR
 copied      40 runs with 24 signals of 1.9 MB, to the task behind those
 reapplied   the same, to the task before them
 small       40 runs with 48,000 small events
+signals     6 runs with 9,000 small signals, which have request ids and are reapplied
 job         a batch job resets the first kind to their last task, in its own way
 copied-3    16 of the first kind through one of three nodes with 8 shards; the memory is of the node that takes most
 """
@@ -33,6 +34,7 @@ from turns import command_line, take_turns, tell
 
 RUNS = {"": 40, "3": 16}
 SIGNALS = 24
+SIGNALLED_RUNS, SMALL_SIGNALS = 6, 9_000
 TASKS, MARKERS = 24, 2_000
 # The allocator gives back by then what the filling has left.
 REST_SECONDS = 12
@@ -44,12 +46,13 @@ def named(number: int) -> dict:
     return {"namespace": "default", "workflow_execution": {"workflow_id": str(number)}}
 
 
-async def make(fleet: Fleet, is_small: bool, runs: int) -> None:
+async def make(fleet: Fleet, row: str, runs: int) -> None:
     """All are at the same task, whichever a poll gets."""
+    is_small = row == "small"
 
     async def signal(number: int) -> None:
-        for _ in range(1 if is_small else SIGNALS):
-            more = {} if is_small else {"input": LARGE}
+        for _ in range({"small": 1, "signals": SMALL_SIGNALS}.get(row, SIGNALS)):
+            more = {"small": {}, "signals": {"request_id": str(uuid.uuid4())}}.get(row, {"input": LARGE})
             await fleet.service.signal_workflow_execution(wf.SignalWorkflowExecutionRequest(**named(number), signal_name=NAME, **more))
 
     await for_all(FEW, fleet.start, runs)
@@ -95,7 +98,7 @@ async def job(fleet: Fleet) -> None:
 
 async def measure(server: Node | Cluster, row: str, runs: int, at_once: int) -> dict:
     fleet, pids = Fleet(await client_of(server.addresses[0])), server.pids
-    await make(fleet, row == "small", runs)
+    await make(fleet, row, runs)
     bases = [await describe(fleet, number) for number in range(runs)]
     last_task = bases[0].history_length - (MARKERS if row == "small" else 0)
     settle(pids)
@@ -103,7 +106,7 @@ async def measure(server: Node | Cluster, row: str, runs: int, at_once: int) -> 
     for pid in pids:
         forget_peak(pid)
     cpu, begun, slowest, calls = cpu_seconds(pids), time.monotonic(), 0.0, Counter()
-    resets = asyncio.ensure_future(job(fleet) if row == "job" else for_all(at_once, partial(reset, fleet, 4 if row == "reapplied" else last_task, calls), runs))
+    resets = asyncio.ensure_future(job(fleet) if row == "job" else for_all(at_once, partial(reset, fleet, 4 if row in ("reapplied", "signals") else last_task, calls), runs))
     while not resets.done():
         asked = time.monotonic()
         await fleet.start(uuid.uuid4().int)
@@ -124,11 +127,12 @@ def run(binary: str, row: str, is_crowd: bool) -> dict:
     with started(new_copy(binary), nodes) as server:
         # Until the shards have leaders.
         settle(server.pids)
-        return asyncio.run(measure(server, row, RUNS[nodes], RUNS[nodes] if is_crowd else 1))
+        runs = SIGNALLED_RUNS if row == "signals" else RUNS[nodes]
+        return asyncio.run(measure(server, row, runs, runs if is_crowd else 1))
 
 
 def main() -> None:
-    binary, pairs, before, rows = command_line(__doc__, ["copied", "reapplied", "small", "job", "copied-3"])
+    binary, pairs, before, rows = command_line(__doc__, ["copied", "reapplied", "small", "signals", "job", "copied-3"])
     for row in rows:
         name, other = ("before", (before, row, True)) if before else ("one at a time", (binary, row.replace("job", "copied"), False))
         tell(take_turns(pairs, partial(run, binary, row, True), partial(run, *other)), row, name)
