@@ -91,6 +91,8 @@ moments! {
     ResetWentAhead,
     /// Some of those were behind its fork.
     ReappliedWentAhead,
+    /// A long reset left the last room of the store to others.
+    ResetLeftRoom,
     /// A large result found no room, and its query was asked once more.
     QueryRepeated,
     /// A node counted its answer until the one that had asked let go of it.

@@ -178,13 +178,13 @@ pub(crate) struct Script {
     pub(crate) is_watched: bool,
     /// So many more users make every second query, at the same moment.
     pub(crate) query_company: usize,
-    /// So many users signal the base of [`RESET`] while it is reset.
+    /// So many users signal [`RESET`] while it is reset.
     pub(crate) reset_company: usize,
 }
 
-/// Whether a node with the settings of this seed takes each reset for a long one, whose rows go ahead.
+/// Whether a node with the settings of this seed takes each reset for a long one, whose rows go ahead. In a third of those its store is slow.
 pub(crate) fn has_long_resets(seed: u64) -> bool {
-    seed % 5 == 3
+    seed % 5 == 3 || seed % 10 == 7
 }
 
 /// Whether all answers and tasks count as large, and a node has room for one of each kind.

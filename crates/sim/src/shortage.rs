@@ -107,6 +107,10 @@ impl Kv for Short<dyn Kv> {
         self.inner.make_room()
     }
 
+    fn is_short_of_room(&self) -> bool {
+        self.inner.is_short_of_room()
+    }
+
     fn write(&self, batch: Batch) -> Result<(), KvError> {
         self.inner.write(batch)
     }

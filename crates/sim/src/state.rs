@@ -126,7 +126,7 @@ impl State {
 struct Slow {
     kv: Arc<dyn Kv>,
     opened: Instant,
-    /// It has none at the end of each.
+    /// It has none at the end of each, and is short of it for as long before.
     period: Duration,
 }
 
@@ -155,6 +155,13 @@ pub(crate) fn slow(kv: Arc<dyn Kv>, seed: u64, node: usize) -> Arc<dyn Kv> {
     Arc::new(Slow { kv, opened: Instant::now(), period: Duration::from_millis(3_100 + 700 * node as u64) })
 }
 
+impl Slow {
+    /// Whether its period does.
+    fn ends_within(&self, time: Duration) -> bool {
+        self.opened.elapsed().as_millis() % self.period.as_millis() + time.as_millis() >= self.period.as_millis()
+    }
+}
+
 impl Kv for Slow {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, KvError> {
         self.kv.get(key)
@@ -169,8 +176,11 @@ impl Kv for Slow {
     }
 
     fn make_room(&self) -> Result<bool, KvError> {
-        let within = self.opened.elapsed().as_millis() % self.period.as_millis();
-        Ok(within + WITHOUT_ROOM.as_millis() < self.period.as_millis() && self.kv.make_room()?)
+        Ok(!self.ends_within(WITHOUT_ROOM) && self.kv.make_room()?)
+    }
+
+    fn is_short_of_room(&self) -> bool {
+        self.ends_within(2 * WITHOUT_ROOM) || self.kv.is_short_of_room()
     }
 
     fn write(&self, batch: Batch) -> Result<(), KvError> {

@@ -256,6 +256,8 @@ pub trait Kv: Send + Sync + 'static {
     /// Whether there is room for writes. There is none while they have outrun the device: who can waits, and asks again,
     /// or a write will hold up its thread. One of those who ask may have to do the work, and holds up only its own task.
     fn make_room(&self) -> Result<bool, KvError>;
+    /// Whether little of that room is left. Chores that write much leave it to requests, and ask again: it ends without their help.
+    fn is_short_of_room(&self) -> bool;
     /// # Panics
     /// When a key is empty or longer than [`KEY_BYTES_MAX`].
     fn write(&self, batch: Batch) -> Result<(), KvError>;

@@ -44,6 +44,10 @@ impl Kv for Dying {
         Ok(true)
     }
 
+    fn is_short_of_room(&self) -> bool {
+        false
+    }
+
     fn snapshot(&self) -> Result<Arc<dyn KvSnapshot>, KvError> {
         self.kv.snapshot()
     }

@@ -398,7 +398,7 @@ impl Leader {
                 Some(at) = self.archival.doubt.inquiry.next(), if !self.archival.doubt.inquiry.is_empty() => {
                     self.archival.doubt.dispel(at);
                 }
-                Some(()) = self.resets.granted.next(), if !self.resets.granted.is_empty() => {}
+                Some(()) = self.resets.awaited.next(), if !self.resets.awaited.is_empty() => {}
                 Some(()) = breather.next(), if !breather.is_empty() => {}
                 Some(()) = flood.passed(), if flood.is_queued() => {}
                 Some(()) = paying.next(), if !paying.is_empty() => self.toll.note_paid(),

@@ -4,8 +4,8 @@
 //! reset ─▶ one piece is all ───────────────────────────────────────────────▶ decided
 //!   └─▶ a chore, piece by piece; the request waits ─▶ asks again ─▶ the rest ─▶ decided
 //! ```
-//! A shard prepares one at a time, and a node two. No piece is read until the one before is applied. The chore goes on
-//! when its request has run out of time, so that the repetition finds it done. See `docs/rfd/0076-long-resets.md`.
+//! A shard prepares one at a time, and a node two. No piece is read until the one before is applied, nor while the store is short of
+//! room. The chore goes on when its request has run out of time, so that the repetition finds it done. See `docs/rfd/0076-long-resets.md`.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use base::Reached;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use tokio::sync::watch;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use super::gates::ResetPlace;
 use super::input::Answer;
@@ -27,6 +27,8 @@ use crate::run::{RunKey, WorkflowKey};
 const RESETS_MAX: usize = 64;
 /// One that is prepared waits so long for its request. A batch job repeats it within ten seconds.
 const KEPT_FOR: Duration = Duration::from_secs(60);
+/// A store that is short of room is writing a file, which takes a hundred times as long.
+const ROOM_POLL: Duration = Duration::from_millis(10);
 
 #[derive(Default)]
 pub(super) struct LongResets {
@@ -37,8 +39,8 @@ pub(super) struct LongResets {
     place: Option<ResetPlace>,
     /// The last proposal in which rows went ahead.
     written_seq: u64,
-    /// Wakes the loop for the place.
-    pub(super) granted: FuturesUnordered<BoxFuture<'static, ()>>,
+    /// Wakes the loop for the place, or to look at the room.
+    pub(super) awaited: FuturesUnordered<BoxFuture<'static, ()>>,
 }
 
 struct Chore {
@@ -140,10 +142,17 @@ impl Leader {
         }
         let place = self.resets.place.get_or_insert_with(|| self.context.gates.place_for_reset());
         let is_held = place.try_hold();
-        if !is_held && self.resets.granted.is_empty() {
-            self.resets.granted.push(place.granted());
+        // Rows that the store had no room for would use up what the shard may be ahead of it, and stop its requests until the flush ends.
+        if is_held && !self.context.kv.is_short_of_room() {
+            return true;
         }
-        is_held
+        if is_held {
+            Reached::ResetLeftRoom.note();
+        }
+        if self.resets.awaited.is_empty() {
+            self.resets.awaited.push(if is_held { Box::pin(sleep(ROOM_POLL)) } else { place.granted() });
+        }
+        false
     }
 
     fn prepare(&mut self, order: &Order, begun: Option<Box<Resetting>>) -> Result<Progress, Fault> {

@@ -239,6 +239,10 @@ mod tests {
             Ok(true)
         }
 
+        fn is_short_of_room(&self) -> bool {
+            false
+        }
+
         fn snapshot(&self) -> Result<Arc<dyn KvSnapshot>, KvError> {
             self.kv.snapshot()
         }

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
+use history::Table;
 use storage::{Ahead, Batch, Depth, Kv, KvError, KvSnapshot, MemoryKv, Op, Pairs, Scan, Urgency};
 
 use crate::world::World;
@@ -15,12 +16,12 @@ const WINDOW: usize = 100;
 /// What ids, counters and times may grow by, in one request.
 const GROWTH_BYTES_MAX: usize = 64;
 /// In the third byte of a key.
-pub(crate) const CURRENT_TABLE: u8 = 1;
-pub(crate) const STATE_TABLE: u8 = 2;
-pub(crate) const HISTORY_TABLE: u8 = 3;
-pub(crate) const TIMER_TABLE: u8 = 4;
-pub(crate) const PENDING_TABLE: u8 = 5;
-pub(crate) const RETENTION_TABLE: u8 = 10;
+pub(crate) const CURRENT_TABLE: u8 = Table::Current as u8;
+pub(crate) const STATE_TABLE: u8 = Table::State as u8;
+pub(crate) const HISTORY_TABLE: u8 = Table::History as u8;
+pub(crate) const TIMER_TABLE: u8 = Table::Timer as u8;
+pub(crate) const PENDING_TABLE: u8 = Table::Pending as u8;
+pub(crate) const RETENTION_TABLE: u8 = Table::Retention as u8;
 
 #[derive(Default)]
 pub(crate) struct Counts {
@@ -42,6 +43,8 @@ pub(crate) struct Counts {
     pub(crate) pending_reads: AtomicUsize,
     /// Set by a test: the store has no room.
     pub(crate) is_full: AtomicBool,
+    /// Likewise: it has little.
+    pub(crate) is_short_of_room: AtomicBool,
     /// Set by a test: the newest layer has only deletions, wherever a scan looks.
     pub(crate) hides_from_newest: AtomicBool,
     /// Set by a test: where they may, scans leave out every third batch of history, and all of a state but its core.
@@ -130,6 +133,10 @@ impl Kv for CountingKv {
 
     fn make_room(&self) -> Result<bool, KvError> {
         Ok(!self.counts.is_full.load(Ordering::Relaxed))
+    }
+
+    fn is_short_of_room(&self) -> bool {
+        self.counts.is_short_of_room.load(Ordering::Relaxed)
     }
 
     fn snapshot(&self) -> Result<Arc<dyn KvSnapshot>, KvError> {

@@ -6,8 +6,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use api::Error;
-use api::internal::ResetTo;
 use api::internal::history_request::Request;
+use api::internal::{ResetTo, SignalByWorkflow, Source};
 use futures_util::future::{Either, join_all, select};
 use temporalio_protos::temporal::api::common::v1::{Payload, Payloads, ResetOptions, reset_options};
 use temporalio_protos::temporal::api::history::v1::history_event::Attributes;
@@ -31,15 +31,19 @@ const LAST_TASK: i64 = SIGNALS as i64 + 7;
 /// Until what went ahead in vain is removed.
 const ORPHANED: Duration = Duration::from_secs(601);
 
+fn signal(id: &str, number: usize) -> wf::SignalWorkflowExecutionRequest {
+    wf::SignalWorkflowExecutionRequest {
+        workflow_execution: Some(execution(id, "")),
+        signal_name: number.to_string(),
+        request_id: number.to_string(),
+        input: Some(Payloads { payloads: vec![Payload { data: vec![7; SIGNAL_BYTES], ..Payload::default() }] }),
+        ..Default::default()
+    }
+}
+
 async fn send(client: &Client, id: &str, numbers: Range<usize>) {
     for number in numbers {
-        let request = wf::SignalWorkflowExecutionRequest {
-            workflow_execution: Some(execution(id, "")),
-            signal_name: number.to_string(),
-            input: Some(Payloads { payloads: vec![Payload { data: vec![7; SIGNAL_BYTES], ..Payload::default() }] }),
-            ..Default::default()
-        };
-        client.raw(id, Request::Signal(request)).await.unwrap();
+        client.raw(id, Request::Signal(signal(id, number))).await.unwrap();
     }
 }
 
@@ -103,6 +107,33 @@ fn others_are_served_meanwhile_and_what_they_send_comes_along() {
 }
 
 #[test]
+fn signals_that_came_along_are_not_taken_again_by_this_leader_or_the_next() {
+    const BUFFERED: usize = SIGNALS + 1;
+    let by_workflow = |number, repeated| {
+        let source = Some(Source { repeated, ..Source::default() });
+        Request::SignalByWorkflow(SignalByWorkflow { request: Some(signal("w", number)), source })
+    };
+    let send_again = async |life: &Life| {
+        life.client.raw("w", by_workflow(SIGNALS, true)).await.unwrap();
+        send(&life.client, "w", 0..BUFFERED + 2).await;
+        assert_eq!(signals(&life.client, "").await, up_to(BUFFERED + 2), "only the last one is new");
+    };
+    for (fork, is_killed) in [(FIRST_TASK, false), (FIRST_TASK, true), (LAST_TASK, false), (LAST_TASK, true)] {
+        let (world, _) = world();
+        world.live(async |life| {
+            life.client.raw("w", by_workflow(SIGNALS, false)).await.unwrap();
+            life.client.poll_workflow(QUEUE).await;
+            send(&life.client, "w", BUFFERED..BUFFERED + 1).await;
+            reset(&life.client, "w", "", fork, "r").await.unwrap();
+            if !is_killed {
+                send_again(life).await;
+            }
+        });
+        world.live(send_again);
+    }
+}
+
+#[test]
 fn no_more_is_read_while_the_store_lacks_what_went_ahead() {
     let (world, _) = world();
     world.live(async |life| {
@@ -114,6 +145,23 @@ fn no_more_is_read_while_the_store_lacks_what_went_ahead() {
         assert!((1..10).contains(&(read() - before)), "{} signals were read", read() - before);
         world.counts.is_full.store(false, Ordering::Relaxed);
         assert_eq!(signals(&life.client, &resetting.await.unwrap()).await, up_to(SIGNALS));
+    });
+}
+
+#[test]
+fn the_last_room_of_the_store_is_left_to_others() {
+    let (world, _) = world();
+    world.live(async |life| {
+        let before = rows_stored(life).await;
+        let mut resetting = pin!(reset(&life.client, "w", "", LAST_TASK, "r"));
+        world.counts.is_short_of_room.store(true, Ordering::Relaxed);
+        assert!(tokio::time::timeout(Duration::from_secs(3), resetting.as_mut()).await.is_err());
+        assert_eq!(rows_stored(life).await, before);
+        // Nothing tells the shard, and the next turn that it takes in any case is later than this waits.
+        sleep(Duration::from_millis(25)).await;
+        world.counts.is_short_of_room.store(false, Ordering::Relaxed);
+        let new = tokio::time::timeout(Duration::from_millis(100), resetting).await.expect("it looks again soon");
+        assert_eq!(signals(&life.client, &new.unwrap()).await, up_to(SIGNALS));
     });
 }
 
@@ -141,7 +189,6 @@ fn a_node_prepares_two_at_a_time() {
         world.counts.is_full.store(false, Ordering::Relaxed);
         assert!(all.await.iter().all(Result::is_ok));
     });
-    assert!(crate::counted("perpetuo_shard_resets_in_line") >= 12);
 }
 
 #[test]

@@ -20,7 +20,7 @@ use crate::world::{Life, PART_OF_A_NAP, World};
 pub(crate) const RETENTION: Duration = Duration::from_secs(600);
 pub(crate) const MARGIN: Duration = Duration::from_secs(60);
 
-const RECLAIMED_TABLE: u8 = 11;
+const RECLAIMED_TABLE: u8 = history::Table::Reclaimed as u8;
 
 /// Rows of executions, whoever they belong to.
 pub(crate) async fn rows(life: &Life) -> usize {

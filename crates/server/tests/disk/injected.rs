@@ -88,6 +88,10 @@ impl Kv for FaultyKv {
         Ok(self.check_for(Fails::Room).is_ok())
     }
 
+    fn is_short_of_room(&self) -> bool {
+        self.kv.is_short_of_room()
+    }
+
     fn snapshot(&self) -> Result<Arc<dyn KvSnapshot>, KvError> {
         self.kv.snapshot()
     }

@@ -262,6 +262,12 @@ impl Kv for LsmKv {
         Ok(true)
     }
 
+    fn is_short_of_room(&self) -> bool {
+        let nearly_all = self.shared.config.memtable_bytes / 4 * 7;
+        // Else no flush may come before there are more writes.
+        self.shared.is_flush_due() && self.shared.read().bytes() >= nearly_all
+    }
+
     fn write(&self, batch: Batch) -> Result<(), KvError> {
         batch.check_keys();
         self.check()?;

@@ -95,6 +95,10 @@ impl Kv for MemoryKv {
         Ok(true)
     }
 
+    fn is_short_of_room(&self) -> bool {
+        false
+    }
+
     fn snapshot(&self) -> Result<Arc<dyn KvSnapshot>, KvError> {
         Ok(Arc::new(MemorySnapshot { map: self.lock().current.clone() }))
     }

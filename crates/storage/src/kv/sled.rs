@@ -136,6 +136,10 @@ impl Kv for SledKv {
         Ok(true)
     }
 
+    fn is_short_of_room(&self) -> bool {
+        false
+    }
+
     fn snapshot(&self) -> Result<Arc<dyn KvSnapshot>, KvError> {
         let replaced = Arc::new(Replaced::default());
         let mut snapshots = self.shared.snapshots.write().unwrap_or_else(PoisonError::into_inner);

@@ -90,6 +90,10 @@ impl Kv for WatchedKv {
         seen(&self.failure, true, self.kv.make_room())
     }
 
+    fn is_short_of_room(&self) -> bool {
+        self.kv.is_short_of_room()
+    }
+
     fn snapshot(&self) -> Result<Arc<dyn KvSnapshot>, KvError> {
         let snapshot = seen(&self.failure, false, timed("Snapshot", || self.kv.snapshot()))?;
         Ok(Arc::new(WatchedSnapshot { snapshot, failure: Arc::clone(&self.failure) }))

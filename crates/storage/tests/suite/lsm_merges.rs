@@ -125,6 +125,31 @@ fn there_is_no_room_while_writes_have_outrun_a_flush() {
 }
 
 #[test]
+fn room_is_short_before_there_is_none_and_only_until_a_flush_that_comes_by_itself() {
+    let (disk, begun, go_on) = Observed::holding_up("state-files", MemoryDisk::new());
+    let kv = LsmKv::open(disk, LsmConfig { memtable_bytes: 10 * ROW_BYTES, ..LsmConfig::default() }).unwrap();
+    let put = |keys: std::ops::Range<u8>| {
+        let mut batch = Batch::default();
+        keys.for_each(|key| batch.put(vec![key], vec![0; ROW_BYTES]));
+        kv.write(batch).unwrap();
+        (kv.is_short_of_room(), kv.make_room().unwrap())
+    };
+    put(0..9);
+    // A snapshot seals too little for a flush.
+    drop(kv.snapshot().unwrap());
+    assert_eq!(put(9..18), (false, true));
+    kv.checkpoint().unwrap();
+    put(18..28);
+    begun.recv().unwrap();
+    let seen = [put(28..35), put(35..36), put(36..38)];
+    go_on.send(()).unwrap();
+    assert_eq!(seen, [(false, true), (true, true), (true, false)]);
+    while kv.is_short_of_room() {
+        std::thread::yield_now();
+    }
+}
+
+#[test]
 fn who_asks_for_room_makes_it_while_the_engine_merges() {
     let (disk, begun, go_on) = Observed::holding_up("state-files", MemoryDisk::new());
     let kv = LsmKv::open(disk.clone(), LsmConfig { memtable_bytes: ROW_BYTES, ..LsmConfig::default() }).unwrap();

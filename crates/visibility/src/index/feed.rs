@@ -59,6 +59,10 @@ impl Kv for IndexedKv {
         self.kv.make_room()
     }
 
+    fn is_short_of_room(&self) -> bool {
+        self.kv.is_short_of_room()
+    }
+
     fn snapshot(&self) -> Result<Arc<dyn KvSnapshot>, KvError> {
         self.kv.snapshot()
     }

@@ -147,6 +147,10 @@ impl Kv for Short {
         self.0.make_room()
     }
 
+    fn is_short_of_room(&self) -> bool {
+        self.0.is_short_of_room()
+    }
+
     fn write(&self, batch: Batch) -> Result<(), KvError> {
         self.0.write(batch)
     }
