@@ -31,7 +31,7 @@ pub use command::{
 };
 pub use decision::{ActivityTaskStarted, Decision, NewRun, Reply, WorkflowTaskStarted};
 pub use operator::options::{UpdateOptions, check_mask};
-pub use operator::reset::{Displace, Excluded, Fork, Rebuild, Rebuilt, Reset};
+pub use operator::reset::{Displace, Excluded, Fork, LastSignals, Rebuild, Rebuilt, Reset};
 pub use runs::errand_request::{ActionClosed, ErrandOutcome, ErrandRequest, StartChild};
 pub use state::reset::ResetPoint;
 pub use state::{
@@ -97,7 +97,7 @@ pub fn decide(state: &State, command: Command, now: Timestamp, limits: &Limits) 
         Command::Delete => terminate::delete(&mut step),
         Command::Reset(command) => reset::begin(&mut step, *command)?,
         Command::Reapply(events) => reset::reapply(&mut step, events),
-        Command::FinishReset => reset::finish(&mut step),
+        Command::FinishReset(signals) => reset::finish(&mut step, *signals),
         Command::ResetTo(run_id) => {
             step.note(Note::ResetTo { run_id });
             Reply::Empty

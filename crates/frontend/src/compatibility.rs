@@ -56,7 +56,7 @@ pub const TABLE: &[Row] = &[
     (
         "ResetWorkflowExecution",
         State::Complete,
-        "The new run knows the request ids of the signals that it was given, and takes none of them a second time; the official server does so only with `history.enableCHASMSignalBacklinks`. A long reset waits while it is prepared, two at a time on a node: one that has about 128 KiB of history to read or more, in its base and in later runs, where each run counts for at least 8 KiB. If its caller gives up meanwhile, it happens only when it is asked for again. Beyond 64 that wait a shard answers `RESOURCE_EXHAUSTED`.",
+        "The new run knows the request ids of the last 10,000 signals that it was given, as far as they have 1 MiB together, and takes none of those a second time; the official server does so only with `history.enableCHASMSignalBacklinks`. A long reset waits while it is prepared, two at a time on a node: one that has about 128 KiB of history to read or more, in its base and in later runs, where each run counts for at least 8 KiB. If its caller gives up meanwhile, it happens only when it is asked for again. Beyond 64 that wait a shard answers `RESOURCE_EXHAUSTED`.",
     ),
     (
         "UpdateWorkflowExecutionOptions",

@@ -11,7 +11,7 @@ use temporalio_protos::temporal::api::workflowservice::v1 as wf;
 use crate::policy::start_policy::Attach;
 use crate::workflow::client::update::update_id;
 use crate::workflow::operator::options::UpdateOptions;
-use crate::workflow::operator::reset::{Displace, Reset};
+use crate::workflow::operator::reset::{Displace, LastSignals, Reset};
 use crate::workflow::runs::errand_request::ErrandOutcome;
 use crate::workflow::state::{Errand, RowKey, updates};
 
@@ -229,7 +229,7 @@ pub enum Command {
     /// What happened to old runs happens to the one that a reset made.
     Reapply(Vec<HistoryEvent>),
     /// The last step of a run that a reset made.
-    FinishReset,
+    FinishReset(Box<LastSignals>),
     /// A reset made this run out of the one it is sent to.
     ResetTo(String),
     Displace(Box<Displace>),
@@ -290,7 +290,7 @@ impl Command {
             | Self::Unpause(..)
             | Self::Delete
             | Self::Reset(..)
-            | Self::FinishReset
+            | Self::FinishReset(..)
             | Self::ResetTo(..)
             | Self::Displace(..)
             | Self::TerminateByWorkflow(..)

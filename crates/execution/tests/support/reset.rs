@@ -1,6 +1,6 @@
 //! The steps of a reset, in the order in which the shard takes them.
 
-use execution::workflow::{Change, Command, Displace, Excluded, Fork, Rebuild, Rebuilt, Reset};
+use execution::workflow::{Change, Command, Displace, Excluded, Fork, LastSignals, Rebuild, Rebuilt, Reset};
 use execution::{Limits, Rejection};
 use temporalio_protos::temporal::api::enums::v1::{
     ResetReapplyExcludeType, ResetReapplyType, WorkflowExecutionStatus as Status,
@@ -37,8 +37,10 @@ pub(crate) fn reset(base: &mut World, call: &Call, run_id: &str) -> Result<Outco
     }
     let excluded = excluded(call);
     again.retain(|event| excluded.keeps(event));
+    let mut signals = LastSignals::default();
+    base.history.iter().filter(|event| event.event_id < fork).chain(&again).for_each(|event| signals.note(event));
     new_changes.extend(new.step(&Command::Reapply(again))?.changes);
-    new_changes.extend(new.step(&Command::FinishReset)?.changes);
+    new_changes.extend(new.step(&Command::FinishReset(Box::new(signals)))?.changes);
     Ok(Outcome { new, base_changes, new_changes })
 }
 

@@ -81,7 +81,8 @@ impl Leader {
         for operation in operations {
             self.step(&mut resetting.new, Command::UpdateOptions(Box::new(operation)))?;
         }
-        if let Reply::Refused(rejection) = self.step(&mut resetting.new, Command::FinishReset)? {
+        let finish = Command::FinishReset(Box::new(std::mem::take(&mut resetting.signals)));
+        if let Reply::Refused(rejection) = self.step(&mut resetting.new, finish)? {
             return Err(crate::error::rejected(rejection).into());
         }
         Ok(self.record_reset(resetting, base, ended))

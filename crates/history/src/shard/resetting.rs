@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use api::Error;
 use base::Planted;
-use execution::workflow::{Change, Command, Excluded, Fork, Rebuild, Rebuilt, Reply, Reset, RowKey};
+use execution::workflow::{Change, Command, Excluded, Fork, LastSignals, Rebuild, Rebuilt, Reply, Reset};
 use temporalio_protos::temporal::api::history::v1::HistoryEvent;
 use temporalio_protos::temporal::api::history::v1::history_event::Attributes;
 use temporalio_protos::temporal::api::workflowservice::v1::ResetWorkflowExecutionRequest;
@@ -49,6 +49,7 @@ pub(super) struct Resetting {
     pub(super) batches: Vec<EventBatch>,
     /// About how much was reapplied since the last of those.
     reapplied_bytes: usize,
+    pub(super) signals: LastSignals,
     /// Once rows have gone ahead.
     pub(super) removal: Option<WakeUp>,
 }
@@ -78,9 +79,8 @@ impl Resetting {
     /// What it holds, by its length when it is written.
     pub(super) fn bytes(&self) -> usize {
         let rows: BTreeSet<_> = self.new.rows.iter().collect();
-        // A receipt is all key.
-        let length = |row: &RowKey| Some(self.new.state.encode_row(row)?.len() + row.to_bytes().len());
-        rows.into_iter().filter_map(length).sum::<usize>() + self.unwritten_bytes() + self.reapplied_bytes
+        let state: usize = rows.into_iter().filter_map(|row| self.new.state.encode_row(row)).map(|row| row.len()).sum();
+        state + self.signals.bytes() + self.unwritten_bytes() + self.reapplied_bytes
     }
 
     /// Just after its last piece: whether it has followed the base up to this run, which is open.
@@ -101,6 +101,7 @@ impl Leader {
             next: Some((base.clone(), 1)),
             batches: Vec::new(),
             reapplied_bytes: 0,
+            signals: LastSignals::default(),
             removal: None,
         }))
     }
@@ -149,6 +150,7 @@ impl Leader {
             check_boundary(events.last(), fork)?;
             (batch.bytes, batch.next) = (wire::encode_history(events.iter()), fork);
         }
+        events.iter().for_each(|event| resetting.signals.note(event));
         let rebuild = resetting.rebuild.as_mut().expect("the batch with the fork is the last that is copied");
         events.into_iter().for_each(|event| rebuild.fold(event, &self.context.config.limits));
         let next = batch.next;
@@ -185,6 +187,7 @@ impl Leader {
         if events.is_empty() {
             return Ok(());
         }
+        events.iter().for_each(|event| resetting.signals.note(event));
         resetting.reapplied_bytes += events.iter().map(prost::Message::encoded_len).sum::<usize>();
         if let Reply::Refused(rejection) = self.step(&mut resetting.new, Command::Reapply(events))? {
             return Err(error::rejected(rejection).into());

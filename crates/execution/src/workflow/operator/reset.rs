@@ -12,9 +12,9 @@
 //! copied events are folded into a state as if the new run had lived them; what history does
 //! not show (attempts, heartbeats, sticky queue) starts over. Activities that were pending at
 //! the fork are offered again, timers keep their time, and the timeouts of the run count from
-//! the reset. A signal that is copied or sent again comes with its receipt.
+//! the reset. The [last signals](LastSignals) that are copied or sent again come with their receipts.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 
 use base::{Planted, RunId, Timestamp};
 use temporalio_protos::temporal::api::enums::v1::{
@@ -41,6 +41,11 @@ use crate::{Limits, Rejection, stored};
 
 /// The request id of a workflow task's start that no worker asked for.
 const NO_REQUEST_ID: &str = "emptyUuid";
+
+/// Of [`LastSignals`]: as many as one run takes by default,
+const LAST_SIGNALS_MAX: usize = 10_000;
+/// and an eighth of what its state may have.
+const LAST_SIGNALS_BYTES_MAX: usize = 1 << 20;
 
 /// The new run: what is known before its history is copied.
 #[derive(Clone, Debug)]
@@ -98,6 +103,37 @@ pub struct Excluded {
     pub cancel_requests: bool,
 }
 
+/// The request ids of the newest signals that the new run has from others. A sender may have got no answer; if it names no run, its
+/// repetition comes to the new one. The incumbent takes that for another signal, unless it has `history.enableCHASMSignalBacklinks`.
+///
+/// Not all: each is a row of the step that ends the reset, and those of a chain need not fit one state.
+#[derive(Clone, Default, Debug)]
+pub struct LastSignals {
+    request_ids: VecDeque<String>,
+    bytes: usize,
+}
+
+impl LastSignals {
+    /// The next event that is copied or sent again.
+    pub fn note(&mut self, event: &HistoryEvent) {
+        let Some(Attributes::WorkflowExecutionSignaledEventAttributes(signal)) = &event.attributes else { return };
+        if signal.request_id.is_empty() || Planted::ResetForgetsSignals.is_on() {
+            return;
+        }
+        self.bytes += signal.request_id.len();
+        self.request_ids.push_back(signal.request_id.clone());
+        while self.request_ids.len() > LAST_SIGNALS_MAX || self.bytes > LAST_SIGNALS_BYTES_MAX {
+            self.bytes -= self.request_ids.pop_front().map_or(0, |id| id.len());
+        }
+    }
+
+    /// Of the ids.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+}
+
 impl Rebuild {
     #[must_use]
     pub fn new(base: &State, fork: Fork) -> Self {
@@ -122,9 +158,6 @@ impl Rebuild {
             Some(A::WorkflowTaskCompletedEventAttributes(a)) => completed = Some(a.clone()),
             Some(A::WorkflowTaskScheduledEventAttributes(_)) => self.started_event_id = 0,
             _ => {}
-        }
-        if let Some(receipt) = event.attributes.as_ref().and_then(receipt_of) {
-            self.change(&Change::Note(receipt));
         }
         self.change(&Change::Event(Box::new(event)));
         let Some(completed) = completed else { return };
@@ -276,23 +309,12 @@ pub(crate) fn reapply(step: &mut Step<'_>, events: Vec<HistoryEvent>) -> Reply {
         {
             continue;
         }
-        if let Some(receipt) = receipt_of(&attributes) {
-            step.note(receipt);
-        }
         let mut event = draft(step.now, attributes);
         event.links = old.links;
         event.worker_may_ignore = old.worker_may_ignore;
         step.happened(event);
     }
     Reply::Empty
-}
-
-/// Of a signal. Its sender may have got no answer; if it names no run, its repetition comes to the new one.
-/// The incumbent takes that for another signal, unless it has `history.enableCHASMSignalBacklinks`.
-fn receipt_of(attributes: &Attributes) -> Option<Note> {
-    let Attributes::WorkflowExecutionSignaledEventAttributes(signal) = attributes else { return None };
-    let is_known = !signal.request_id.is_empty() && !Planted::ResetForgetsSignals.is_on();
-    is_known.then(|| Note::SignalRequested { request_id: signal.request_id.clone() })
 }
 
 /// Whether the event tells what came of something that the run asked of another one.
@@ -333,7 +355,10 @@ fn asked_again(attributes: Attributes) -> Attributes {
 }
 
 /// The last step: a worker gets its turn.
-pub(crate) fn finish(step: &mut Step<'_>) -> Reply {
+pub(crate) fn finish(step: &mut Step<'_>, signals: LastSignals) -> Reply {
+    for request_id in signals.request_ids {
+        step.note(Note::SignalRequested { request_id });
+    }
     workflow_task::schedule(step);
     step.note(Note::ResetFinished);
     Reply::Empty
@@ -353,4 +378,26 @@ pub(crate) fn displace(step: &mut Step<'_>, command: Displace) -> Result<Reply, 
         step.note(Note::ChainEnded(Box::new(closing.clone())));
     }
     Ok(reply)
+}
+
+#[cfg(test)]
+mod tests {
+    use temporalio_protos::temporal::api::history::v1::WorkflowExecutionSignaledEventAttributes;
+
+    use super::*;
+
+    #[test]
+    fn the_oldest_signals_are_forgotten_beyond_ten_thousand_or_a_mebibyte() {
+        for (count, width, kept) in [(10_000, 36, 10_000), (10_001, 36, 10_000), (2_000, 1024, 1024)] {
+            let ids: Vec<_> = (0..count).map(|number| format!("{number:0width$}")).collect();
+            let mut last = LastSignals::default();
+            for request_id in ids.iter().cloned().chain([String::new()]) {
+                let signal = WorkflowExecutionSignaledEventAttributes { request_id, ..Default::default() };
+                let attributes = Some(Attributes::WorkflowExecutionSignaledEventAttributes(signal));
+                last.note(&HistoryEvent { attributes, ..HistoryEvent::default() });
+            }
+            assert!(last.request_ids.iter().eq(&ids[count - kept..]));
+            assert_eq!(last.bytes(), kept * width);
+        }
+    }
 }
