@@ -218,7 +218,8 @@ impl Life {
         let mut timeouts = std::mem::take(&mut self.timeouts);
         timeouts.retain(|scheduled, _| has_timed_out(&new.history[..copied], *scheduled));
         let runner = std::mem::replace(&mut self.runner, Runner::new());
-        *self = Self { runner, signals, seen, timeouts, ..Self::new() };
+        let signal_requests = std::mem::take(&mut self.signal_requests);
+        *self = Self { runner, signals, signal_requests, seen, timeouts, ..Self::new() };
         self.runner.next = None;
         self.observe_tasks();
     }
