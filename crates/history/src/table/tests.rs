@@ -184,3 +184,13 @@ proptest! {
         let _ = (key::PREFIXES.date_of)(&bytes);
     }
 }
+
+/// They are in every key that any version has stored.
+#[test]
+fn tables_keep_their_ids() {
+    use super::key::Table::{
+        Batch, Current, Expired, History, Pending, Reclaimed, Retention, Schedule, State, Timer, Visible,
+    };
+    let tables = [Current, State, History, Timer, Pending, Visible, Schedule, Batch, Expired, Retention, Reclaimed];
+    assert_eq!(tables.map(|table| table as u8), [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11]);
+}
