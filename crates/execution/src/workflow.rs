@@ -31,7 +31,8 @@ pub use command::{
 };
 pub use decision::{ActivityTaskStarted, Decision, NewRun, Reply, WorkflowTaskStarted};
 pub use operator::options::{UpdateOptions, check_mask};
-pub use operator::reset::{Displace, Excluded, Fork, LastSignals, Rebuild, Rebuilt, Reset};
+pub use operator::reapply::{Excluded, LastSignals, Reapplied, Reapplier};
+pub use operator::reset::{Displace, Fork, Rebuild, Rebuilt, Reset};
 pub use runs::errand_request::{ActionClosed, ErrandOutcome, ErrandRequest, StartChild};
 pub use state::reset::ResetPoint;
 pub use state::{
@@ -45,7 +46,7 @@ use base::Timestamp;
 
 use crate::{Limits, Rejection};
 use client::{attach, signal, start, update};
-use operator::{options, pause, reset, terminate};
+use operator::{options, pause, reapply, reset, terminate};
 use runs::{by_workflow, child, errand_request};
 use step::Step;
 use tasks::activity::worker;
@@ -96,8 +97,8 @@ pub fn decide(state: &State, command: Command, now: Timestamp, limits: &Limits) 
         Command::Unpause(request) => pause::unpause(&mut step, *request)?,
         Command::Delete => terminate::delete(&mut step),
         Command::Reset(command) => reset::begin(&mut step, *command)?,
-        Command::Reapply(events) => reset::reapply(&mut step, events),
-        Command::FinishReset(signals) => reset::finish(&mut step, *signals),
+        Command::Reapply(events) => reapply::reapply(&mut step, events),
+        Command::FinishReset(signals) => reapply::finish(&mut step, *signals),
         Command::ResetTo(run_id) => {
             step.note(Note::ResetTo { run_id });
             Reply::Empty

@@ -11,7 +11,8 @@ use temporalio_protos::temporal::api::workflowservice::v1 as wf;
 use crate::policy::start_policy::Attach;
 use crate::workflow::client::update::update_id;
 use crate::workflow::operator::options::UpdateOptions;
-use crate::workflow::operator::reset::{Displace, LastSignals, Reset};
+use crate::workflow::operator::reapply::{LastSignals, Reapplied};
+use crate::workflow::operator::reset::{Displace, Reset};
 use crate::workflow::runs::errand_request::ErrandOutcome;
 use crate::workflow::state::{Errand, RowKey, updates};
 
@@ -227,7 +228,7 @@ pub enum Command {
     /// The first step of a run that a reset made, on top of the rebuilt state.
     Reset(Box<Reset>),
     /// What happened to old runs happens to the one that a reset made.
-    Reapply(Vec<HistoryEvent>),
+    Reapply(Reapplied),
     /// The last step of a run that a reset made.
     FinishReset(Box<LastSignals>),
     /// A reset made this run out of the one it is sent to.
@@ -259,7 +260,7 @@ impl Command {
             Self::CompleteWorkflowTask(command) => {
                 command.request.messages.iter().map(|message| update(&message.protocol_instance_id)).collect()
             }
-            Self::Reapply(events) => {
+            Self::Reapply(Reapplied(events)) => {
                 events.iter().filter_map(|event| updates::id_of(event.attributes.as_ref()?)).map(update).collect()
             }
             // Each by its name: a new one that is forgotten here would do something twice.

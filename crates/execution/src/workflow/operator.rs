@@ -3,5 +3,6 @@
 pub(crate) mod activity;
 pub(crate) mod options;
 pub(crate) mod pause;
+pub(crate) mod reapply;
 pub(crate) mod reset;
 pub(crate) mod terminate;

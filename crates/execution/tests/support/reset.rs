@@ -1,6 +1,6 @@
 //! The steps of a reset, in the order in which the shard takes them.
 
-use execution::workflow::{Change, Command, Displace, Excluded, Fork, LastSignals, Rebuild, Rebuilt, Reset};
+use execution::workflow::{Change, Command, Displace, Excluded, Fork, Rebuild, Rebuilt};
 use execution::{Limits, Rejection};
 use temporalio_protos::temporal::api::enums::v1::{
     ResetReapplyExcludeType, ResetReapplyType, WorkflowExecutionStatus as Status,
@@ -20,33 +20,31 @@ pub(crate) struct Outcome {
 /// Resets `base`, which is the current run too.
 pub(crate) fn reset(base: &mut World, call: &Call, run_id: &str) -> Result<Outcome, Rejection> {
     let fork: i64 = call.number("at").expect("at=<event id>");
-    let Rebuilt { state, rows, started_event_id } = rebuild(base, fork, run_id, call);
+    let Rebuilt { state, rows, reset, mut reapplier } = rebuild(base, fork, run_id, call);
     let mut new = World::rebuilt(state, &rows, base);
-    let reset = Reset { base_run_id: base.state.execution().run_id, reason: call.text("reason"), started_event_id };
     let mut new_changes = new.step(&Command::Reset(Box::new(reset)))?.changes;
-    let mut again: Vec<HistoryEvent> = base.history.iter().filter(|event| event.event_id >= fork).cloned().collect();
+    let mut behind: Vec<HistoryEvent> = base.history.iter().filter(|event| event.event_id >= fork).cloned().collect();
     let mut base_changes = base.step(&Command::ResetTo(run_id.to_owned()))?.changes;
     if base.state.status() == Status::Running {
         let displace =
             Displace { reason: call.text("reason"), by_chain: base.state.first_execution_run_id().to_owned() };
         base_changes.extend(base.step(&Command::Displace(Box::new(displace)))?.changes);
-        again.extend(base_changes.iter().filter_map(|change| match change {
+        behind.extend(base_changes.iter().filter_map(|change| match change {
             Change::Event(event) => Some((**event).clone()),
             _ => None,
         }));
     }
-    let excluded = excluded(call);
-    again.retain(|event| excluded.keeps(event));
-    let mut signals = LastSignals::default();
-    base.history.iter().filter(|event| event.event_id < fork).chain(&again).for_each(|event| signals.note(event));
-    new_changes.extend(new.step(&Command::Reapply(again))?.changes);
-    new_changes.extend(new.step(&Command::FinishReset(Box::new(signals)))?.changes);
+    if let Some(reapplied) = reapplier.keep(&base.state.execution().run_id, behind.into_iter()) {
+        new_changes.extend(new.step(&Command::Reapply(reapplied))?.changes);
+    }
+    new_changes.extend(new.step(&Command::FinishReset(Box::new(reapplier.finish())))?.changes);
     Ok(Outcome { new, base_changes, new_changes })
 }
 
 fn rebuild(base: &World, fork: i64, run_id: &str, call: &Call) -> Rebuilt {
+    let (request_id, reason, excluded) = (call.text("request"), call.text("reason"), excluded(call));
     let mut rebuild =
-        Rebuild::new(&base.state, Fork { run_id: run_id.into(), request_id: call.text("request"), now: base.now });
+        Rebuild::new(&base.state, Fork { run_id: run_id.into(), request_id, reason, excluded, now: base.now });
     for event in base.history.iter().filter(|event| event.event_id < fork) {
         rebuild.fold(event.clone(), &Limits::default());
     }

@@ -2,7 +2,7 @@
 //! Then the base, the current and the new run change in one batch: all or nothing. The rules are those of the core.
 
 use api::Error;
-use execution::workflow::{Command, Displace, Reply, State, UpdateOptions};
+use execution::workflow::{Command, Displace, State, UpdateOptions};
 use temporalio_protos::temporal::api::workflow::v1::PostResetOperation;
 use temporalio_protos::temporal::api::workflow::v1::post_reset_operation::Variant;
 use temporalio_protos::temporal::api::workflowservice::v1::{
@@ -76,15 +76,12 @@ impl Leader {
     ) -> Result<Answer, Fault> {
         let (base, ended) = self.ended(order, &resetting.new.run)?;
         if let Some(ended) = ended.as_ref().filter(|ended| resetting.follows(&ended.run)) {
-            self.reapply(&mut resetting, order.kept(&ended.run, ended.events().cloned()))?;
+            self.reapply(&mut resetting, &ended.run, ended.events().cloned())?;
         }
         for operation in operations {
             self.step(&mut resetting.new, Command::UpdateOptions(Box::new(operation)))?;
         }
-        let finish = Command::FinishReset(Box::new(std::mem::take(&mut resetting.signals)));
-        if let Reply::Refused(rejection) = self.step(&mut resetting.new, finish)? {
-            return Err(crate::error::rejected(rejection).into());
-        }
+        self.take_last_step(&mut resetting)?;
         Ok(self.record_reset(resetting, base, ended))
     }
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use api::Error;
 use base::Planted;
-use execution::workflow::{Change, Command, Excluded, Fork, LastSignals, Rebuild, Rebuilt, Reply, Reset};
+use execution::workflow::{Change, Command, Excluded, Fork, Reapplier, Rebuild, Rebuilt, Reply};
 use temporalio_protos::temporal::api::history::v1::HistoryEvent;
 use temporalio_protos::temporal::api::history::v1::history_event::Attributes;
 use temporalio_protos::temporal::api::workflowservice::v1::ResetWorkflowExecutionRequest;
@@ -42,6 +42,8 @@ pub(super) struct Order {
 pub(super) struct Resetting {
     /// Until the fork. Then `new` gets its state.
     rebuild: Option<Rebuild>,
+    /// From the fork until the last step.
+    reapplier: Option<Reapplier>,
     pub(super) new: Draft,
     /// The run and the event that are read next; None at the end.
     next: Option<(RunKey, i64)>,
@@ -49,7 +51,6 @@ pub(super) struct Resetting {
     pub(super) batches: Vec<EventBatch>,
     /// About how much was reapplied since the last of those.
     reapplied_bytes: usize,
-    pub(super) signals: LastSignals,
     /// Once rows have gone ahead.
     pub(super) removal: Option<WakeUp>,
 }
@@ -57,17 +58,6 @@ pub(super) struct Resetting {
 impl Order {
     pub(super) fn fork(&self) -> i64 {
         self.request.workflow_task_finish_event_id
-    }
-
-    fn excluded(&self) -> Excluded {
-        Excluded::new(self.request.reset_reapply_exclude_types(), self.request.reset_reapply_type())
-    }
-
-    /// Those events of a run that the new one sees again.
-    pub(super) fn kept(&self, run: &RunKey, events: impl Iterator<Item = HistoryEvent>) -> Vec<HistoryEvent> {
-        let keeps = if *run == self.base { Excluded::keeps } else { Excluded::keeps_of_later_run };
-        let excluded = self.excluded();
-        events.filter(|event| keeps(excluded, event)).collect()
     }
 }
 
@@ -80,7 +70,7 @@ impl Resetting {
     pub(super) fn bytes(&self) -> usize {
         let rows: BTreeSet<_> = self.new.rows.iter().collect();
         let state: usize = rows.into_iter().filter_map(|row| self.new.state.encode_row(row)).map(|row| row.len()).sum();
-        state + self.signals.bytes() + self.unwritten_bytes() + self.reapplied_bytes
+        state + self.reapplier.as_ref().map_or(0, Reapplier::bytes) + self.unwritten_bytes() + self.reapplied_bytes
     }
 
     /// Just after its last piece: whether it has followed the base up to this run, which is open.
@@ -94,14 +84,20 @@ impl Leader {
         self.find(base)?.ok_or_else(|| error::no_such_run(base))?;
         let run_id = self.fresh_ids().run_id;
         let run = base.workflow.run(run_id.as_str());
-        let fork = Fork { run_id, request_id: request.request_id.clone(), now: self.read_clock() };
+        let fork = Fork {
+            run_id,
+            request_id: request.request_id.clone(),
+            reason: request.reason.clone(),
+            excluded: Excluded::new(request.reset_reapply_exclude_types(), request.reset_reapply_type()),
+            now: self.read_clock(),
+        };
         Ok(Box::new(Resetting {
             rebuild: Some(Rebuild::new(self.state(base), fork)),
+            reapplier: None,
             new: Draft::new(run, self.unborn.clone()),
             next: Some((base.clone(), 1)),
             batches: Vec::new(),
             reapplied_bytes: 0,
-            signals: LastSignals::default(),
             removal: None,
         }))
     }
@@ -134,7 +130,7 @@ impl Leader {
                 if is_copied {
                     self.copy(order, resetting, batch)?;
                 } else {
-                    self.reapply_batch(order, resetting, (&run, first), &batch)?;
+                    self.reapply_batch(resetting, (&run, first), &batch)?;
                 }
             }
         }
@@ -150,25 +146,23 @@ impl Leader {
             check_boundary(events.last(), fork)?;
             (batch.bytes, batch.next) = (wire::encode_history(events.iter()), fork);
         }
-        events.iter().for_each(|event| resetting.signals.note(event));
         let rebuild = resetting.rebuild.as_mut().expect("the batch with the fork is the last that is copied");
         events.into_iter().for_each(|event| rebuild.fold(event, &self.context.config.limits));
         let next = batch.next;
         resetting.batches.push(batch);
         resetting.next = Some((order.base.clone(), next));
         let Some(rebuild) = resetting.rebuild.take_if(|_| next == fork) else { return Ok(()) };
-        let Rebuilt { state, rows, started_event_id } = rebuild.finish();
+        let Rebuilt { state, rows, reset, reapplier } = rebuild.finish();
         (resetting.new.state, resetting.new.rows) = (state.into(), rows.into_iter().collect());
-        resetting.next.take_if(|_| order.excluded().everything());
-        let (base_run_id, reason) = (order.base.run_id.as_str().to_owned(), order.request.reason.clone());
-        self.step(&mut resetting.new, Command::Reset(Box::new(Reset { base_run_id, reason, started_event_id })))?;
+        resetting.next.take_if(|_| reapplier.keeps_nothing());
+        resetting.reapplier = Some(reapplier);
+        self.step(&mut resetting.new, Command::Reset(Box::new(reset)))?;
         Ok(())
     }
 
     /// Of that run, from that event on.
     fn reapply_batch(
         &mut self,
-        order: &Order,
         resetting: &mut Resetting,
         (run, first): (&RunKey, i64),
         batch: &EventBatch,
@@ -180,23 +174,38 @@ impl Leader {
             }
             _ => (run.clone(), batch.next),
         });
-        self.reapply(resetting, order.kept(run, events.into_iter().filter(|event| event.event_id >= first)))
+        self.reapply(resetting, run, events.into_iter().filter(|event| event.event_id >= first))
     }
 
-    pub(super) fn reapply(&mut self, resetting: &mut Resetting, events: Vec<HistoryEvent>) -> Result<(), Fault> {
-        if events.is_empty() {
-            return Ok(());
-        }
-        events.iter().for_each(|event| resetting.signals.note(event));
-        resetting.reapplied_bytes += events.iter().map(prost::Message::encoded_len).sum::<usize>();
-        if let Reply::Refused(rejection) = self.step(&mut resetting.new, Command::Reapply(events))? {
-            return Err(error::rejected(rejection).into());
-        }
+    /// The next events, which are of that run.
+    pub(super) fn reapply(
+        &mut self,
+        resetting: &mut Resetting,
+        run: &RunKey,
+        events: impl Iterator<Item = HistoryEvent>,
+    ) -> Result<(), Fault> {
+        let reapplier = resetting.reapplier.as_mut().expect("nothing is reapplied before the fork");
+        let Some(reapplied) = reapplier.keep(run.run_id.as_str(), events) else { return Ok(()) };
+        resetting.reapplied_bytes += reapplied.bytes();
+        self.step_or_refuse(resetting, Command::Reapply(reapplied))?;
         if resetting.reapplied_bytes >= self.ahead_bytes_min() {
             resetting.reapplied_bytes = 0;
             resetting.batches.extend(take_events(&mut resetting.new));
         }
         Ok(())
+    }
+
+    pub(super) fn take_last_step(&mut self, resetting: &mut Resetting) -> Result<(), Fault> {
+        let reapplier = resetting.reapplier.take().expect("no reset ends before its fork, or twice");
+        self.step_or_refuse(resetting, Command::FinishReset(Box::new(reapplier.finish())))
+    }
+
+    /// A step that the new run refuses, such as one beyond its limits, refuses the reset.
+    fn step_or_refuse(&mut self, resetting: &mut Resetting, command: Command) -> Result<(), Fault> {
+        match self.step(&mut resetting.new, command)? {
+            Reply::Refused(rejection) => Err(error::rejected(rejection).into()),
+            _ => Ok(()),
+        }
     }
 
     /// Rows go ahead when they have so much.

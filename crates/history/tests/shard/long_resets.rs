@@ -134,6 +134,33 @@ fn signals_that_came_along_are_not_taken_again_by_this_leader_or_the_next() {
 }
 
 #[test]
+fn of_signals_with_long_ids_the_new_run_knows_the_last_mebibyte() {
+    const KNOWN: usize = 64;
+    let send = async |client: &Client, number: usize| {
+        let request_id = format!("{number:0width$}", width = (1 << 20) / KNOWN);
+        let request = wf::SignalWorkflowExecutionRequest { request_id, input: None, ..signal("w", number) };
+        client.raw("w", Request::Signal(request)).await.unwrap();
+    };
+    for fork in [FIRST_TASK, LAST_TASK] {
+        World::new().live(async |life| {
+            let client = &life.client;
+            client.start("w").await;
+            work(client).await;
+            for number in 0..SIGNALS {
+                send(client, number).await;
+            }
+            work(client).await;
+            reset(client, "w", "", fork, "r").await.unwrap();
+            let forgotten = SIGNALS - KNOWN - 1;
+            for number in forgotten..SIGNALS {
+                send(client, number).await;
+            }
+            assert_eq!(signals(client, "").await, [up_to(SIGNALS), vec![forgotten]].concat());
+        });
+    }
+}
+
+#[test]
 fn no_more_is_read_while_the_store_lacks_what_went_ahead() {
     let (world, _) = world();
     world.live(async |life| {
