@@ -3,13 +3,9 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::{Mutex, MutexGuard};
-use std::time::Duration;
 
 use base::Reached;
-use storage::{Kv, KvError};
-
-/// A store that has no room is writing a file, which takes a hundred times as long.
-const POLL: Duration = Duration::from_millis(10);
+use storage::{Kv, KvError, ROOM_POLL};
 
 /// Of a node.
 #[derive(Default)]
@@ -33,7 +29,7 @@ impl RoomWaits {
         let wait = self.begin();
         while !kv.make_room()? {
             Reached::StoreWithoutRoom.note();
-            tokio::time::sleep(POLL).await;
+            tokio::time::sleep(ROOM_POLL).await;
         }
         Ok(wait)
     }

@@ -10,6 +10,7 @@ use std::io;
 use std::ops::Bound;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -22,6 +23,8 @@ pub use watched::WatchedKv;
 
 /// Keys are not empty and not longer than this.
 pub const KEY_BYTES_MAX: usize = u16::MAX as usize;
+/// Who waits for [room](Kv::make_room) asks again after this time. The store is writing a file, which takes a hundred times as long.
+pub const ROOM_POLL: Duration = Duration::from_millis(10);
 
 /// One write of a [`Batch`].
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -14,7 +14,7 @@ mod wal;
 pub use disk::{Disk, DiskFile, MemoryDisk, OpenMode, RealDisk, blocking};
 pub use kv::{
     Ahead, Batch, Depth, Engine, KEY_BYTES_MAX, Kv, KvError, KvSnapshot, LsmConfig, LsmKv, MemoryKv, Op, Pairs,
-    PrefixExtractor, Scan, TimelineName, Urgency, WatchedKv, behind_prefix, open_kv,
+    PrefixExtractor, ROOM_POLL, Scan, TimelineName, Urgency, WatchedKv, behind_prefix, open_kv,
 };
 pub use pair::{PairError, StoreId, checkpoint_pair, open_pair};
 pub use space::{Directory, DiskReserve, ReserveError, Space, SpaceLevel, Volume};

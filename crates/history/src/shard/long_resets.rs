@@ -13,6 +13,7 @@ use api::Error;
 use base::Reached;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
+use storage::ROOM_POLL;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
@@ -27,8 +28,6 @@ use crate::run::{RunKey, WorkflowKey};
 const RESETS_MAX: usize = 64;
 /// One that is prepared waits so long for its request. A batch job repeats it within ten seconds.
 const KEPT_FOR: Duration = Duration::from_secs(60);
-/// A store that is short of room is writing a file, which takes a hundred times as long.
-const ROOM_POLL: Duration = Duration::from_millis(10);
 
 #[derive(Default)]
 pub(super) struct LongResets {
