@@ -89,16 +89,17 @@ fn workflow_poll() -> Poll {
 
 #[test]
 fn a_workflow_task_does_not_begin_while_it_waits_and_is_counted_then() {
-    world().live(async |life| {
-        let kept = take_the_room(life, "first").await;
-        let mut second = pin!(take_the_room(life, "second"));
-        assert!(timeout(A_WHILE, &mut second).await.is_err());
-        let pending = life.client.describe("second").await.unwrap().pending_workflow_task.unwrap();
-        assert_eq!(pending.started_time, None);
-        drop(kept);
-        assert_has_the_room(life, timeout(Duration::from_secs(1), second).await.unwrap()).await;
+    crate::counting("perpetuo_shard_tasks_in_line", 2, || {
+        world().live(async |life| {
+            let kept = take_the_room(life, "first").await;
+            let mut second = pin!(take_the_room(life, "second"));
+            assert!(timeout(A_WHILE, &mut second).await.is_err());
+            let pending = life.client.describe("second").await.unwrap().pending_workflow_task.unwrap();
+            assert_eq!(pending.started_time, None);
+            drop(kept);
+            assert_has_the_room(life, timeout(Duration::from_secs(1), second).await.unwrap()).await;
+        });
     });
-    assert!(crate::counted("perpetuo_shard_tasks_in_line") >= 2);
 }
 
 #[test]

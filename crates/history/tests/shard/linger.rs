@@ -93,14 +93,15 @@ async fn start_steadily(life: &Life, bytes: usize) -> (u64, Duration) {
 
 #[test]
 fn starts_share_their_commits_only_while_workers_lag() {
-    let (alone, slowest) = beside_workers(TaskKind::Activity, 0, async |life| start_steadily(life, 1).await);
-    assert!(slowest <= 5 * SLOW, "{slowest:?} without a lag");
-    for kind in [TaskKind::Workflow, TaskKind::Activity] {
-        let (together, slowest) = beside_workers(kind, 1000, async |life| start_steadily(life, 1).await);
-        assert!(together * 5 < alone * 2, "{kind:?}: {together} syncs, and {alone} without a lag");
-        assert!(slowest <= MILLI * 64 + 5 * SLOW, "{kind:?}: {slowest:?}");
-    }
-    assert!(crate::counted("perpetuo_shard_lingered_starts") >= 2 * (STARTS - 1));
+    crate::counting("perpetuo_shard_lingered_starts", 2 * (STARTS - 1), || {
+        let (alone, slowest) = beside_workers(TaskKind::Activity, 0, async |life| start_steadily(life, 1).await);
+        assert!(slowest <= 5 * SLOW, "{slowest:?} without a lag");
+        for kind in [TaskKind::Workflow, TaskKind::Activity] {
+            let (together, slowest) = beside_workers(kind, 1000, async |life| start_steadily(life, 1).await);
+            assert!(together * 5 < alone * 2, "{kind:?}: {together} syncs, and {alone} without a lag");
+            assert!(slowest <= MILLI * 64 + 5 * SLOW, "{kind:?}: {slowest:?}");
+        }
+    });
 }
 
 #[test]

@@ -43,8 +43,19 @@ mod toll;
 mod updates;
 mod workflows;
 
-/// What a counter without labels has come to. Other tests of this process count, too.
-fn counted(metric: &str) -> u32 {
-    let page = metrics::render_those(|name| name == metric);
-    page.lines().last().and_then(|line| line.rsplit(' ').next()?.parse().ok()).unwrap_or(0)
+/// Runs the body of a test, after which a counter without labels has come to `expected`. Counters are of the whole process, so
+/// the test is run again in one of its own.
+fn counting<Body: FnOnce()>(metric: &str, expected: u32, body: Body) {
+    const IS_ALONE: &str = "SHARD_TEST_IS_ALONE";
+    if std::env::var_os(IS_ALONE).is_some() {
+        body();
+        let page = metrics::render_those(|name| name == metric);
+        let counted = page.lines().last().and_then(|line| line.rsplit(' ').next()?.parse().ok());
+        return assert_eq!(counted, Some(expected), "{metric}");
+    }
+    let test = std::any::type_name::<Body>().trim_start_matches("shard::").trim_end_matches("::{{closure}}");
+    let mut again = std::process::Command::new(std::env::current_exe().unwrap());
+    let told = again.args(["--exact", test]).env(IS_ALONE, "1").output().unwrap();
+    let [out, error] = [&told.stdout, &told.stderr].map(|bytes| String::from_utf8_lossy(bytes));
+    assert!(told.status.success() && out.contains(" 1 passed"), "{test}:\n{out}{error}");
 }

@@ -164,47 +164,49 @@ fn a_large_history_does_not_wait_with_its_query() {
 
 #[test]
 fn a_large_result_without_room_is_asked_for_once_more_in_its_turn() {
-    const BYTES: usize = 100_000;
-    let mut world = World::new();
-    // For one that was asked once, and one that was asked twice.
-    world.config.answers_bytes_max = 4 * BYTES;
-    world.live(async |life| {
-        let client = &life.client;
-        client.start("w").await;
-        client.complete(&client.poll_workflow(QUEUE).await, vec![]).await.unwrap();
-        let workers = Arc::new(AtomicUsize::new(0));
-        let asked = || workers.load(Ordering::Relaxed);
-        let answer_with = |bytes| {
-            let workers = Arc::clone(&workers);
-            life.matching.answer_queries(move |_, _| {
-                workers.fetch_add(1, Ordering::Relaxed);
-                Some(answer(&"x".repeat(bytes)))
-            });
-        };
-        let result = async || client.raw("w", Request::Query(request(QueryRejectCondition::None))).await.unwrap().body;
-        answer_with(BYTES);
-        let (first, second) = (result().await, result().await);
-        assert!(first == second && first.len() > BYTES && asked() == 3);
-        let mut third = pin!(result());
-        assert!(timeout(Duration::from_secs(3), &mut third).await.is_err());
-        assert_eq!(asked(), 4);
+    crate::counting("perpetuo_shard_queries_repeated", 3, || {
+        const BYTES: usize = 100_000;
+        let mut world = World::new();
+        // For one that was asked once, and one that was asked twice.
+        world.config.answers_bytes_max = 4 * BYTES;
+        world.live(async |life| {
+            let client = &life.client;
+            client.start("w").await;
+            client.complete(&client.poll_workflow(QUEUE).await, vec![]).await.unwrap();
+            let workers = Arc::new(AtomicUsize::new(0));
+            let asked = || workers.load(Ordering::Relaxed);
+            let answer_with = |bytes| {
+                let workers = Arc::clone(&workers);
+                life.matching.answer_queries(move |_, _| {
+                    workers.fetch_add(1, Ordering::Relaxed);
+                    Some(answer(&"x".repeat(bytes)))
+                });
+            };
+            let result =
+                async || client.raw("w", Request::Query(request(QueryRejectCondition::None))).await.unwrap().body;
+            answer_with(BYTES);
+            let (first, second) = (result().await, result().await);
+            assert!(first == second && first.len() > BYTES && asked() == 3);
+            let mut third = pin!(result());
+            assert!(timeout(Duration::from_secs(3), &mut third).await.is_err());
+            assert_eq!(asked(), 4);
 
-        let began = Instant::now();
-        answer_with(10);
-        result().await;
-        answer_with(BYTES);
-        drop(first);
-        let _passed = result().await;
-        assert_eq!(asked(), 6, "neither a small one is repeated, nor one that has room while others wait");
-        answer_with(BYTES / 2);
-        drop(second);
-        let third = third.await;
-        assert!((BYTES / 2..BYTES).contains(&third.len()) && asked() == 7);
-        assert!(result().await == third && asked() == 9);
-        assert!(
-            began.elapsed() < Duration::from_secs(1),
-            "nothing has lapsed: the third counts with what it has become"
-        );
+            let began = Instant::now();
+            answer_with(10);
+            result().await;
+            answer_with(BYTES);
+            drop(first);
+            let _passed = result().await;
+            assert_eq!(asked(), 6, "neither a small one is repeated, nor one that has room while others wait");
+            answer_with(BYTES / 2);
+            drop(second);
+            let third = third.await;
+            assert!((BYTES / 2..BYTES).contains(&third.len()) && asked() == 7);
+            assert!(result().await == third && asked() == 9);
+            assert!(
+                began.elapsed() < Duration::from_secs(1),
+                "nothing has lapsed: the third counts with what it has become"
+            );
+        });
     });
-    assert!(crate::counted("perpetuo_shard_queries_repeated") >= 2);
 }
