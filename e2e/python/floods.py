@@ -6,6 +6,7 @@ Told are 500 a second, for as long as the flood lasts. It takes turns with the s
 
 timers      sleeping workflows are overdue, as after an outage (`faketime`)
 schedules   each has missed a start
+catch-up    few schedules have missed 960 starts each, which may overlap
 tasks       the node has started, and reads through a backlog
 namespace   one with open workflows is deleted (`curl`)
 """
@@ -21,16 +22,20 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from functools import partial
+from operator import itemgetter
 from statistics import median
 
 from aging import DAY_SECONDS, NAME, Full, clock_put_forward, left_open, tasks_done
 from copies import copy_of, new_copy
 from loads import SECONDS, bench, bench_command, on_new_node
+from processes import cpu_seconds, peak_bytes
 from servers import free_port
 from turns import FIGURES, command_line, take_turns, tell
 
 WORKFLOWS = 200_000
 SCHEDULES = 30_000
+CATCHING_UP = 64
+MISSED = 960
 TASKS = 1_000_000
 OLD = "old"
 # As in a cluster by default.
@@ -39,6 +44,7 @@ NEW = ["--rate", "500", "-c", "500", "--verify-max", "0", "--warmup", "0s"]
 LOOK_SECONDS = 0.25
 PATIENCE_SECONDS = 600
 LATENCIES = {name: FIGURES[name] for name in ("p50 ms", "p99 ms")}
+OF_THE_FLOOD = {name: itemgetter(name) for name in ("the flood, seconds", "server CPU, s", "MB at most")}
 
 
 class Node(Full):
@@ -62,15 +68,17 @@ def start_old(count: int, *more: str) -> Callable[[str, Node], object]:
     return lambda binary, node: bench(binary, node, [*left_open(count), "-n", OLD, "--verify-max", "0", *more])
 
 
-def create_schedules(_: str, node: Node, threads: int = 16) -> None:
-    # The time of its creation has just passed, so that the next one is all that is missed.
-    spec = {"interval": [{"interval": f"{DAY_SECONDS}s", "phase": f"{(time.time() - 60) % DAY_SECONDS:.0f}s"}]}
+def create_schedules(count: int, missed: int, _: str, node: Node, threads: int = 16) -> None:
+    # One of its times has just passed, so that none comes before the node is stopped.
+    every = DAY_SECONDS // missed
+    spec = {"interval": [{"interval": f"{every}s", "phase": f"{int(time.time() - 30) % every}s"}]}
+    policies = {"overlapPolicy": "SCHEDULE_OVERLAP_POLICY_ALLOW_ALL" if missed > 1 else "SCHEDULE_OVERLAP_POLICY_SKIP"}
 
     def create(first: int) -> None:
         connection = http.client.HTTPConnection("127.0.0.1", node.http)
-        for name in map("schedule-{}".format, range(first, SCHEDULES, threads)):
+        for name in map("schedule-{}".format, range(first, count, threads)):
             action = {"startWorkflow": {"workflowId": name, "workflowType": {"name": "old"}, "taskQueue": {"name": "old"}}}
-            body = json.dumps({"requestId": name, "schedule": {"spec": spec, "action": action}})
+            body = json.dumps({"requestId": name, "schedule": {"spec": spec, "action": action, "policies": policies}})
             connection.request("POST", f"/api/v1/namespaces/{OLD}/schedules/{name}", body, {"content-type": "application/json"})
             answer = connection.getresponse()
             told = answer.read()
@@ -99,7 +107,8 @@ class Flood:
 
 ROWS = {
     "timers": Flood(start_old(WORKFLOWS, "--start-delay", "12h"), lambda node: node.tasks("TimerActiveTask") >= WORKFLOWS),
-    "schedules": Flood(create_schedules, lambda node: node.tasks("ScheduleTask") >= SCHEDULES),
+    "schedules": Flood(partial(create_schedules, SCHEDULES, 1), lambda node: node.tasks("ScheduleTask") >= SCHEDULES),
+    "catch-up": Flood(partial(create_schedules, CATCHING_UP, MISSED), lambda node: node.tasks("ScheduleTask") >= CATCHING_UP * MISSED),
     "tasks": Flood(start_old(TASKS), lambda node: node.backlog() >= TASKS),
     "namespace": Flood(start_old(WORKFLOWS), lambda node: not node.has_old_namespace(), delete_namespace),
 }
@@ -125,10 +134,11 @@ def run(flood: Flood, binary: str, server: str, store: str) -> dict:
                     time.sleep(LOOK_SECONDS)
             finally:
                 load.send_signal(signal.SIGINT)
-            seconds = time.monotonic() - begun
+            seconds, pid = time.monotonic() - begun, node.process.pid
+            spent = {"server CPU, s": cpu_seconds([pid]), "MB at most": peak_bytes(pid) / 1e6}
             report = json.load(load.stdout)
         assert load.returncode == 0, "the load has failed"
-        return {**report, "flood": seconds}
+        return {**report, **spent, "the flood, seconds": seconds}
 
 
 def main() -> None:
@@ -140,11 +150,11 @@ def main() -> None:
             store = fill(flood, binary, before or binary, f"{folder}/data")
             sides = [partial(run, flood, binary, server, store) for server in (binary, before) if server]
             if before:
-                tell(take_turns(pairs, *sides), row, "before", LATENCIES | {"the flood, seconds": lambda report: report["flood"]})
+                tell(take_turns(pairs, *sides), row, "before", LATENCIES | OF_THE_FLOOD)
             else:
                 runs = take_turns(pairs, *sides, partial(on_new_node, binary, [*NEW, "--duration", f"{SECONDS}s"], options=OPTIONS))
                 tell(runs, row, "new", LATENCIES)
-                print(f"{row}  the flood, seconds {median(ours['flood'] for ours, _ in runs):.1f}", flush=True)
+                print(f"{row}  the flood, seconds {median(ours['the flood, seconds'] for ours, _ in runs):.1f}", flush=True)
 
 
 if __name__ == "__main__":

@@ -93,6 +93,8 @@ moments! {
     ReappliedWentAhead,
     /// A long reset left the last room of the store to others.
     ResetLeftRoom,
+    /// The answer to a start of a schedule waited for others, to be recorded with them.
+    AnswerGathered,
     /// A large result found no room, and its query was asked once more.
     QueryRepeated,
     /// A node counted its answer until the one that had asked let go of it.

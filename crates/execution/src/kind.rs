@@ -12,7 +12,7 @@ pub trait Kind: Clone + Default + 'static {
     type Command;
     type Change: Change;
     type Reply;
-    type Errand: Copy;
+    type Errand: Copy + Ord;
 
     /// What `command` does to it: nothing but the returned decision.
     fn decide(

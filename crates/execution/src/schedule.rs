@@ -65,7 +65,7 @@ impl Kind for State {
             Command::Patch(request) => update::patch(&mut step, *request),
             Command::Delete => return Ok(Decision { changes: vec![Change::Removed], reply: Reply::Empty }),
             Command::Wake => Reply::Empty,
-            Command::FinishErrand(errand, outcome) => actions::finish(&mut step, errand, outcome),
+            Command::FinishErrands(outcomes) => actions::finish(&mut step, outcomes),
             Command::ActionClosed(closed) => actions::closed(&mut step, &closed),
         };
         actions::keep_workflow_ids(&mut step, self.workflow_id_prefix());

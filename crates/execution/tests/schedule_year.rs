@@ -198,7 +198,7 @@ impl World {
         while let Some(errand) = self.state.errands().first().copied() {
             let request = self.state.errand_request(errand).expect("it is wanted");
             let outcome = self.carry_out(errand, request);
-            self.step(&Command::FinishErrand(errand, outcome));
+            self.step(&Command::FinishErrands(vec![(errand, outcome)]));
         }
     }
 

@@ -202,13 +202,13 @@ impl World {
             "started" => {
                 let number = number();
                 let outcome = ErrandOutcome::Started { run_id: format!("run-{number}") };
-                self.step(Command::FinishErrand(Errand::Start(number), outcome))
+                self.step(Command::FinishErrands(vec![(Errand::Start(number), outcome)]))
             }
             "refused" => {
                 let outcome = ErrandOutcome::Refused { reason: "no".into() };
-                self.step(Command::FinishErrand(Errand::Start(number()), outcome))
+                self.step(Command::FinishErrands(vec![(Errand::Start(number()), outcome)]))
             }
-            "stopped" => self.step(Command::FinishErrand(Errand::Stop(number()), ErrandOutcome::Stopped)),
+            "stopped" => self.step(Command::FinishErrands(vec![(Errand::Stop(number()), ErrandOutcome::Stopped)])),
             "closed" => {
                 let number = number();
                 let closed = ActionClosed {

@@ -245,6 +245,10 @@ fn configure(options: &mut Options, seed: u64) {
         options.history.cache_cold_runs_max = 0;
         (options.history.cache_bytes_max, options.history.loans_bytes_max) = (32 << 10, 32 << 10);
     }
+    // A schedule that has missed two times has more starts than can be under way.
+    if seed % 12 == 9 {
+        options.history.errands_in_flight_max = 1;
+    }
     // Shards wait in line for room in matching, and some on a node that is full.
     if seed.is_multiple_of(3) {
         options.matching.tasks_per_partition_max = 1;

@@ -64,8 +64,15 @@ pub(crate) fn keep_workflow_ids(step: &mut Step<'_>, before: &str) {
     }
 }
 
-/// What came of an errand.
-pub(crate) fn finish(step: &mut Step<'_>, errand: Errand, outcome: ErrandOutcome) -> Reply {
+/// What came of errands.
+pub(crate) fn finish(step: &mut Step<'_>, outcomes: Vec<(Errand, ErrandOutcome)>) -> Reply {
+    for (errand, outcome) in outcomes {
+        finish_one(step, errand, outcome);
+    }
+    Reply::Empty
+}
+
+fn finish_one(step: &mut Step<'_>, errand: Errand, outcome: ErrandOutcome) {
     match (errand, outcome) {
         (Errand::Start(number), ErrandOutcome::Started { run_id }) => {
             let time = step.now.as_nanos();
@@ -79,23 +86,21 @@ pub(crate) fn finish(step: &mut Step<'_>, errand: Errand, outcome: ErrandOutcome
         }
         (Errand::Start(_), ErrandOutcome::Stopped) => panic!("a start does not end with a stop"),
     }
-    Reply::Empty
 }
 
 /// A workflow has ended. Those that others may run beside count for nothing but what is told of them.
 pub(crate) fn closed(step: &mut Step<'_>, closed: &ActionClosed) -> Reply {
     let id = &closed.execution.workflow_id;
-    let is_starting = |start: &StartingAction| start.outcome.is_none() && step.state.workflow_id(start) == *id;
-    if step.state.progress.starting.iter().any(is_starting) {
+    if step.state.is_starting(id) {
         return Reply::TooEarly;
     }
     let run_id = &closed.first_execution_run_id;
     let end = End::of(&closed.closing_event);
-    let is_same = |action: &&mut ScheduleActionResult| {
+    let is_same = |action: &ScheduleActionResult| {
         action.start_workflow_result.as_ref().is_some_and(|execution| execution.run_id == *run_id)
     };
-    if let Some(action) = step.progress().recent_actions.iter_mut().find(is_same) {
-        action.set_start_workflow_status(end.status);
+    if let Some(index) = step.state.progress.recent_actions.iter().position(is_same) {
+        step.progress().recent_actions[index].set_start_workflow_status(end.status);
     }
     let Some(index) = step.state.progress.running.iter().position(|run| run.run_id == *run_id) else {
         return Reply::Empty;

@@ -16,7 +16,8 @@ pub enum Command {
     Delete,
     /// A time has come that `wake_time` of the state told of.
     Wake,
-    FinishErrand(Errand, ErrandOutcome),
+    /// What came of some errands. It costs about the same for many as for one.
+    FinishErrands(Vec<(Errand, ErrandOutcome)>),
     /// A workflow that the schedule started has ended for good.
     ActionClosed(Box<ActionClosed>),
 }

@@ -10,6 +10,7 @@ use super::state::State;
 use crate::policy::derived_id::derived_id;
 use crate::stored::{BufferedAction, RunningAction, StartingAction, StopMode};
 
+const NANOS: u64 = 1_000_000_000;
 const CANCELLED: &str = "cancelled by schedule overlap policy";
 const TERMINATED: &str = "terminated by schedule overlap policy";
 const STARTED_TIME: &str = "TemporalScheduledStartTime";
@@ -69,6 +70,15 @@ impl State {
     pub(crate) fn workflow_id(&self, start: &StartingAction) -> String {
         let prefix = start.former_workflow_id.as_deref().unwrap_or(self.workflow_id_prefix());
         format!("{prefix}-{}", nominal_second(&start.action.unwrap_or_default()))
+    }
+
+    /// Whether a workflow of this id was asked to start, and it is not known what came of that.
+    pub(crate) fn is_starting(&self, workflow_id: &str) -> bool {
+        // There may be a thousand, and to write a time costs far more than to compare it.
+        let Some(second) = second_in(workflow_id) else { return false };
+        let is_then = |start: &&StartingAction| start.action.unwrap_or_default().nominal_time / NANOS == second;
+        let mut starts = self.progress.starting.iter().filter(is_then);
+        starts.any(|start| start.outcome.is_none() && self.workflow_id(start) == workflow_id)
     }
 
     pub(crate) fn workflow_id_prefix(&self) -> &str {
@@ -142,9 +152,15 @@ impl State {
 
 /// `2026-12-17T14:00:00Z`
 fn nominal_second(action: &BufferedAction) -> String {
-    let seconds = i64::try_from(action.nominal_time / 1_000_000_000).unwrap_or(i64::MAX);
+    let seconds = i64::try_from(action.nominal_time / NANOS).unwrap_or(i64::MAX);
     let time = jiff::Timestamp::from_second(seconds).unwrap_or(jiff::Timestamp::MAX);
     Offset::UTC.to_datetime(time).strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
+}
+
+/// The [`nominal_second`] with which the id of a workflow ends, since 1970.
+fn second_in(workflow_id: &str) -> Option<u64> {
+    let text = workflow_id.get(workflow_id.len().checked_sub("2026-12-17T14:00:00Z".len())?..)?;
+    u64::try_from(text.parse::<jiff::Timestamp>().ok()?.as_second()).ok()
 }
 
 fn json(text: &str) -> Payload {

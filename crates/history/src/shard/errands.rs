@@ -9,6 +9,7 @@
 //! One errand per initiating event is under way at a time. What is sent is read from the run's state when it sets out, and an
 //! errand that is not wanted any more is dropped then. It may have to wait for a place of the node after that.
 
+mod gathered;
 mod refill;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -80,6 +81,8 @@ struct Entry {
 enum Place {
     Waiting,
     UnderWay,
+    /// Its answer is [gathered].
+    Answered,
     Paused(Instant),
 }
 
@@ -127,6 +130,8 @@ pub(super) struct Errands {
     new: Line,
     repeated: Line,
     paused: BTreeSet<(Instant, Lane)>,
+    /// By schedule, in the order in which they came.
+    gathered: BTreeMap<RunKey, Vec<(schedule::Errand, schedule::ErrandOutcome)>>,
     /// Where one was left to its row since the last refill began. Other cells may have a long backlog of tasks.
     left: CellSet,
     refill: Option<Refill>,
@@ -199,7 +204,7 @@ impl Errands {
             Place::Paused(until) => {
                 self.paused.remove(&(until, lane.clone()));
             }
-            Place::Waiting => {}
+            Place::Waiting | Place::Answered => {}
         }
         if let Some(errand) = entry.next {
             let entry = Entry { errand, place: Place::Waiting, tries: 0, repeated: entry.repeated, next: None };
@@ -264,6 +269,7 @@ impl Leader {
                 Some(request) => self.send_errand(lane, errand, request, repeated),
             }
         }
+        self.end_gathering()?;
         Ok(decided)
     }
 
@@ -363,11 +369,7 @@ impl Leader {
                 self.errands.finish(lane.clone());
                 self.finish_errand(&lane.run, errand, outcome)
             }
-            Some(Finished::Schedule(errand, outcome)) => {
-                self.errands.finish(lane.clone());
-                let command = schedule::Command::FinishErrand(errand, outcome);
-                self.finish_kind_errand::<schedule::State>(&lane.run, command)
-            }
+            Some(Finished::Schedule(errand, outcome)) => self.on_schedule_answered(&lane, errand, outcome),
             Some(Finished::Batch(errand, outcome)) => {
                 self.errands.finish(lane.clone());
                 if let (batch::ErrandOutcome::Refused, Err(error)) = (&outcome, &result) {

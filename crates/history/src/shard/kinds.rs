@@ -5,7 +5,7 @@
 //!                                                           └─▶ at commit: errands
 //! ```
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 
 use api::Error;
 use bytes::Bytes;
@@ -228,14 +228,14 @@ impl Leader {
                 self.arm(Lane::Timer.at(at), &run);
             }
         }
-        let (errands_before, errands) = (before.wanted_errands(), state.wanted_errands());
+        let (errands_before, errands) = (BTreeSet::from_iter(before.errands()), state.errands());
         match (errands_before.is_empty(), errands.is_empty()) {
             (true, false) => self.building.put(pending::key(&run), Bytes::new()),
             (false, true) => self.building.delete(pending::key(&run)),
             _ => {}
         }
         let new = errands.into_iter().filter(|errand| !errands_before.contains(errand));
-        self.building.after.errands.extend(new.map(|errand| (run.clone(), errand)));
+        self.building.after.errands.extend(new.map(|errand| (run.clone(), K::errand(errand))));
         let last_seq = self.next_seq;
         K::kept(self).insert(key, Entry { state, last_seq, is_quarantined: false, weights });
     }

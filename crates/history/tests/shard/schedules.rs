@@ -1,6 +1,8 @@
 //! Schedules while power is cut: every time acts, once.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use api::Error;
@@ -16,6 +18,8 @@ use temporalio_protos::temporal::api::schedule::v1::{
 use temporalio_protos::temporal::api::taskqueue::v1::TaskQueue;
 use temporalio_protos::temporal::api::workflow::v1::NewWorkflowExecutionInfo;
 use temporalio_protos::temporal::api::workflowservice::v1 as wf;
+use tokio::sync::Notify;
+use tokio::time::timeout;
 
 use crate::children::until;
 use crate::client::{Client, QUEUE, complete_workflow};
@@ -65,7 +69,7 @@ async fn trigger(client: &Client, id: &str, request_id: &str) {
 
 /// The ids of all runs whose workflow id begins so, in order.
 async fn started(life: &Life, prefix: &str) -> Vec<String> {
-    let rows = VisibleRows::new(std::sync::Arc::new(life.store().await.clone()));
+    let rows = VisibleRows::new(Arc::new(life.store().await.clone()));
     let (mut ids, mut cursor) = (Vec::new(), None);
     loop {
         let (page, next) = rows.page(Some(&life.client.namespace_id), cursor).unwrap();
@@ -201,4 +205,81 @@ fn an_action_of_a_long_backfill_costs_what_one_of_a_short_one_does() {
     };
     let (short, long) = (bytes_each(50), bytes_each(1500));
     assert!(long <= short * 5 / 4, "{long} bytes beside {short}");
+}
+
+/// Creates `x`, and puts the clock forward by so many of its times. No other one comes for a minute.
+async fn miss(world: &World, life: &Life, times: usize) {
+    create(&life.client, "x", Overlap::AllowAll).await;
+    until_taken(life, 1).await;
+    world.ahead_millis.store(times as u64 * 60_000, Ordering::Relaxed);
+}
+
+/// By `x`, and not one more.
+async fn until_taken(life: &Life, count: usize) {
+    let taken = async || describe(&life.client, "x").await.unwrap().info.unwrap().action_count.unsigned_abs();
+    let reached = timeout(MINUTE + MINUTE / 2, until(async || taken().await >= count as u64)).await;
+    assert_eq!((taken().await, reached), (count as u64, Ok(())));
+}
+
+/// Only so many workflows can start. What is returned tells of the first that cannot.
+fn let_start(life: &Life, count: usize) -> Arc<Notify> {
+    let (passed, failed) = (Mutex::new(BTreeSet::new()), Arc::new(Notify::new()));
+    let told = Arc::clone(&failed);
+    life.hinder(move |request| {
+        let Request::StartScheduled(start) = request else { return false };
+        let (mut passed, id) = (passed.lock().unwrap(), &start.request.as_ref().unwrap().workflow_id);
+        if passed.len() < count {
+            passed.insert(id.clone());
+        }
+        if !passed.contains(id) {
+            failed.notify_one();
+        }
+        !passed.contains(id)
+    });
+    told
+}
+
+#[test]
+fn an_action_among_a_thousand_that_were_missed_writes_no_more_than_one_among_fifty() {
+    let bytes_each = |missed: usize| {
+        let world = World::new();
+        world.live(async |life| {
+            miss(&world, life, missed).await;
+            until_taken(life, 1 + missed).await;
+            assert_eq!(started(life, "of-x").await.len(), 1 + missed);
+        });
+        world.counts.written_bytes.load(Ordering::Relaxed) / missed
+    };
+    let (few, many) = (bytes_each(50), bytes_each(1000));
+    assert!(many <= few, "{many} bytes beside {few}");
+}
+
+#[test]
+fn answers_that_are_gathered_do_not_wait_for_starts_that_fail() {
+    let mut world = World::new();
+    // So that the last answer has come before the others are sent.
+    world.config.errands_in_flight_max = 1;
+    world.live(async |life| {
+        let_start(life, 1 + 10);
+        miss(&world, life, 200).await;
+        until_taken(life, 1 + 10).await;
+    });
+}
+
+#[test]
+fn starts_whose_answers_were_gathered_and_lost_count_once() {
+    let mut world = World::new();
+    world.config.errands_in_flight_max = 4;
+    world.live(async |life| {
+        let failed = let_start(life, 1 + 30);
+        miss(&world, life, 200).await;
+        failed.notified().await;
+    });
+    // The next life goes on from where that clock was.
+    world.ahead_millis.store(0, Ordering::Relaxed);
+    world.live(async |life| {
+        until_taken(life, 1 + 200).await;
+        let ids = started(life, "of-x").await;
+        assert!(ids.len() == 1 + 200 && ids.is_sorted_by(|one, next| one < next), "{ids:?}");
+    });
 }

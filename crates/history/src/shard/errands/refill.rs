@@ -32,8 +32,8 @@ impl Errands {
         if is_full {
             // A batch job has few, and gives them up by the count of their tries.
             self.entries.retain(|lane, entry| {
-                let stays =
-                    entry.tries == 0 || entry.place == Place::UnderWay || matches!(entry.errand, Errand::Batch(_));
+                let is_out = matches!(entry.place, Place::UnderWay | Place::Answered);
+                let stays = entry.tries == 0 || is_out || matches!(entry.errand, Errand::Batch(_));
                 if !stays {
                     self.left.insert(lane.run.workflow.cell);
                 }
