@@ -7,12 +7,15 @@ Told are 500 a second, for as long as the flood lasts. It takes turns with the s
 timers      sleeping workflows are overdue, as after an outage (`faketime`)
 schedules   each has missed a start
 catch-up    few schedules have missed 960 starts each, which may overlap
+large       they have missed 64 each, with an input of 500 KB
 tasks       the node has started, and reads through a backlog
 namespace   one with open workflows is deleted (`curl`)
 """
 
+import base64
 import http.client
 import json
+import random
 import signal
 import subprocess
 import tempfile
@@ -36,6 +39,8 @@ WORKFLOWS = 200_000
 SCHEDULES = 30_000
 CATCHING_UP = 64
 MISSED = 960
+MISSED_LARGE = 64
+LARGE_BYTES = 500_000
 TASKS = 1_000_000
 OLD = "old"
 # As in a cluster by default.
@@ -68,16 +73,18 @@ def start_old(count: int, *more: str) -> Callable[[str, Node], object]:
     return lambda binary, node: bench(binary, node, [*left_open(count), "-n", OLD, "--verify-max", "0", *more])
 
 
-def create_schedules(count: int, missed: int, _: str, node: Node, threads: int = 16) -> None:
+def create_schedules(count: int, missed: int, _: str, node: Node, threads: int = 16, input_bytes: int = 0) -> None:
     # One of its times has just passed, so that none comes before the node is stopped.
     every = DAY_SECONDS // missed
     spec = {"interval": [{"interval": f"{every}s", "phase": f"{int(time.time() - 30) % every}s"}]}
     policies = {"overlapPolicy": "SCHEDULE_OVERLAP_POLICY_ALLOW_ALL" if missed > 1 else "SCHEDULE_OVERLAP_POLICY_SKIP"}
+    data = base64.b64encode(random.randbytes(input_bytes)).decode()
+    more = {"input": {"payloads": [{"data": data}]}} if data else {}
 
     def create(first: int) -> None:
         connection = http.client.HTTPConnection("127.0.0.1", node.http)
         for name in map("schedule-{}".format, range(first, count, threads)):
-            action = {"startWorkflow": {"workflowId": name, "workflowType": {"name": "old"}, "taskQueue": {"name": "old"}}}
+            action = {"startWorkflow": {"workflowId": name, "workflowType": {"name": "old"}, "taskQueue": {"name": "old"}, **more}}
             body = json.dumps({"requestId": name, "schedule": {"spec": spec, "action": action, "policies": policies}})
             connection.request("POST", f"/api/v1/namespaces/{OLD}/schedules/{name}", body, {"content-type": "application/json"})
             answer = connection.getresponse()
@@ -109,6 +116,10 @@ ROWS = {
     "timers": Flood(start_old(WORKFLOWS, "--start-delay", "12h"), lambda node: node.tasks("TimerActiveTask") >= WORKFLOWS),
     "schedules": Flood(partial(create_schedules, SCHEDULES, 1), lambda node: node.tasks("ScheduleTask") >= SCHEDULES),
     "catch-up": Flood(partial(create_schedules, CATCHING_UP, MISSED), lambda node: node.tasks("ScheduleTask") >= CATCHING_UP * MISSED),
+    "large": Flood(
+        partial(create_schedules, CATCHING_UP, MISSED_LARGE, input_bytes=LARGE_BYTES),
+        lambda node: node.tasks("ScheduleTask") >= CATCHING_UP * MISSED_LARGE,
+    ),
     "tasks": Flood(start_old(TASKS), lambda node: node.backlog() >= TASKS),
     "namespace": Flood(start_old(WORKFLOWS), lambda node: not node.has_old_namespace(), delete_namespace),
 }

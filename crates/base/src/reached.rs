@@ -95,6 +95,8 @@ moments! {
     ResetLeftRoom,
     /// The answer to a start of a schedule waited for others, to be recorded with them.
     AnswerGathered,
+    /// A large errand found no room, and was made again later.
+    ErrandWaitedForRoom,
     /// A large result found no room, and its query was asked once more.
     QueryRepeated,
     /// A node counted its answer until the one that had asked let go of it.

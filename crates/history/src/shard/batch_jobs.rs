@@ -89,31 +89,20 @@ impl Leader {
         self.load_kind::<State>(key)?.ok_or_else(|| error::no_current_run(key).into())
     }
 
-    pub(super) fn send_batch_errand(&mut self, lane: Lane, errand: Errand) -> Result<(), Stop> {
+    /// None: it is not wanted any more.
+    pub(super) fn batch_request(&mut self, lane: &Lane, errand: Errand) -> Result<Option<Request>, Stop> {
         let request = self.wanted::<State, _>(&lane.run, |state| state.errand_request(errand))?;
-        let Some(request) = request else {
-            self.errands.finish(lane);
-            return Ok(());
-        };
-        if matches!(errand, Errand::Operate { .. })
-            && let Err(until) = self.pace(&lane.run)
-        {
-            self.errands.hold(lane, until);
-            return Ok(());
-        }
-        let request = match request {
+        Ok(request.map(|request| match request {
             ErrandRequest::Operate(operation) => {
                 let (cell, request) = wire_of_operation(lane.run.workflow.namespace_id.as_str(), *operation);
                 Request::History(cell, Box::new(request))
             }
-            ErrandRequest::Count { query } => self.visible(&lane, query, Ask::Count(CountExecutions {})),
+            ErrandRequest::Count { query } => self.visible(lane, query, Ask::Count(CountExecutions {})),
             ErrandRequest::List { query, page_size, next_page_token } => {
                 let list = ListExecutions { page_size, next_page_token: next_page_token.into() };
-                self.visible(&lane, query, Ask::List(list))
+                self.visible(lane, query, Ask::List(list))
             }
-        };
-        self.send(lane, errands::Errand::Batch(errand), request);
-        Ok(())
+        }))
     }
 
     fn visible(&self, lane: &Lane, query: String, ask: Ask) -> Request {
@@ -131,7 +120,7 @@ impl Leader {
     }
 
     /// Lets a job do its next operation now, or says when.
-    fn pace(&mut self, job: &RunKey) -> Result<(), Instant> {
+    pub(super) fn pace(&mut self, job: &RunKey) -> Result<(), Instant> {
         let asked = self.batches.get(&job.workflow).map_or(0.0, State::operations_per_second_max);
         let namespace = self.context.namespaces.by_id(job.workflow.namespace_id.as_str());
         let name = namespace.as_ref().map_or("", |namespace| namespace.name.as_str());

@@ -7,9 +7,10 @@
 //!                        └──── scan of PENDING rows ◀── too many to keep, new leader
 //! ```
 //! One errand per initiating event is under way at a time. What is sent is read from the run's state when it sets out, and an
-//! errand that is not wanted any more is dropped then. It may have to wait for a place of the node after that.
+//! errand that is not wanted any more is dropped then. It may have to wait for a place of the node after that, and if it is [large] for room.
 
 mod gathered;
+mod large;
 mod refill;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -19,12 +20,15 @@ use std::sync::Arc;
 use api::Error;
 use api::internal::{HistoryRequest, HistoryResponse, VisibilityRequest, history_request};
 use base::Mishap;
+use consensus::Claim;
 use execution::workflow::{Command, ErrandOutcome, ErrandRequest, FinishErrand};
 use execution::{batch, schedule, workflow};
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
+use prost::Message;
 use tokio::time::Instant;
 
+use self::large::{LargeErrands, Room};
 use self::refill::Refill;
 use super::count;
 use super::kinds::Kind;
@@ -109,6 +113,15 @@ pub(super) enum Request {
     Visibility(VisibilityRequest),
 }
 
+impl Request {
+    fn bytes(&self) -> usize {
+        match self {
+            Self::History(_, request) => request.encoded_len(),
+            Self::Visibility(request) => request.encoded_len(),
+        }
+    }
+}
+
 /// Who asks for the errand to be done.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Origin {
@@ -135,6 +148,7 @@ pub(super) struct Errands {
     /// Where one was left to its row since the last refill began. Other cells may have a long backlog of tasks.
     left: CellSet,
     refill: Option<Refill>,
+    pub(super) large: LargeErrands,
     pub(super) tries: FuturesUnordered<BoxFuture<'static, Tried>>,
 }
 
@@ -180,6 +194,20 @@ impl Errands {
         self.line(repeated).under_way += 1;
     }
 
+    /// It is not under way any more.
+    fn came_back(&mut self, lane: &Lane, place: Place) {
+        let Some(entry) = self.entries.get_mut(lane) else { return };
+        entry.place = place;
+        let repeated = entry.repeated;
+        self.line(repeated).under_way -= 1;
+    }
+
+    /// Nobody looks at those under way any more: they would keep their places and their room from other shards.
+    pub(super) fn abandon(&mut self) {
+        self.tries.clear();
+        self.large = LargeErrands::default();
+    }
+
     pub(super) fn next_retry(&self) -> Option<Instant> {
         self.paused.first().map(|(until, _)| *until)
     }
@@ -197,7 +225,7 @@ impl Errands {
     }
 
     /// The lane goes on with what is wanted next, or ends.
-    pub(super) fn finish(&mut self, lane: Lane) {
+    fn finish(&mut self, lane: Lane) {
         let Some(entry) = self.entries.remove(&lane) else { return };
         match entry.place {
             Place::UnderWay => self.line(entry.repeated).under_way -= 1,
@@ -214,7 +242,7 @@ impl Errands {
     }
 
     /// It is not sent before this time.
-    pub(super) fn hold(&mut self, lane: Lane, until: Instant) {
+    fn hold(&mut self, lane: Lane, until: Instant) {
         let Some(entry) = self.entries.get_mut(&lane) else { return };
         entry.place = Place::Paused(until);
         self.paused.insert((until, lane));
@@ -233,63 +261,89 @@ impl Errands {
 }
 
 impl Leader {
-    /// Sends what may be sent now. Says whether something was decided meanwhile.
+    /// Sends what may be sent now, as far as that is one piece. Says whether there may be another.
     pub(super) fn send_errands(&mut self) -> Result<bool, Stop> {
         self.errands.wake(Instant::now());
-        let mut decided = false;
-        while let Some(lane) = self.errands.next(self.context.config.errands_in_flight_max) {
-            let Some(entry) = self.errands.entries.get(&lane) else { continue };
-            let (errand, repeated) = (entry.errand, entry.repeated);
-            let errand = match errand {
-                Errand::Workflow(errand) => errand,
-                Errand::Schedule(errand) => {
-                    self.send_schedule_errand(lane, errand)?;
-                    continue;
-                }
-                Errand::Batch(errand) => {
-                    self.send_batch_errand(lane, errand)?;
-                    continue;
-                }
-            };
-            let request = match self.errand_request(&lane.run, errand) {
-                Ok(request) => request,
-                Err(Fault::Stop(stop)) => return Err(stop),
-                Err(Fault::Caller(error)) => {
-                    tracing::warn!(run = ?lane.run, ?errand, %error, "an errand waits for another leader");
-                    None
-                }
-            };
-            match request {
-                None => self.errands.finish(lane),
-                Some(ErrandRequest::Itself) => {
-                    self.errands.finish(lane.clone());
-                    self.finish_errand(&lane.run, errand, errand::to_itself(errand))?;
-                    decided = true;
-                }
-                Some(request) => self.send_errand(lane, errand, request, repeated),
+        let (in_flight_max, piece) = (self.context.config.errands_in_flight_max, self.toll.begin_piece());
+        while !self.toll.has_filled(piece) {
+            if let Some((lane, room)) = self.errands.large.next(&self.context.gates.large_errands) {
+                self.errands.came_back(&lane, Place::Waiting);
+                self.send_errand(lane, Some(room))?;
+            } else if let Some(lane) = self.errands.next(in_flight_max) {
+                self.send_errand(lane, None)?;
+            } else {
+                break;
             }
         }
         self.end_gathering()?;
-        Ok(decided)
+        Ok(self.toll.has_filled(piece))
     }
 
-    fn send_errand(&mut self, lane: Lane, errand: workflow::Errand, request: ErrandRequest, repeated: bool) {
-        let early = self.state(&lane.run).is_early(errand);
-        let (cell, request) = errand::wire(lane.run.workflow.namespace_id.as_str(), request, repeated);
-        self.try_once(lane, Errand::Workflow(errand), Request::History(cell, Box::new(request)), early);
-    }
-
-    fn send_schedule_errand(&mut self, lane: Lane, errand: schedule::Errand) -> Result<(), Stop> {
-        let request = self.wanted::<schedule::State, _>(&lane.run, |state| state.errand_request(errand))?;
+    /// `room` is that of a large one which has waited for it.
+    fn send_errand(&mut self, lane: Lane, room: Option<Claim>) -> Result<(), Stop> {
+        let Some(&Entry { errand, repeated, .. }) = self.errands.entries.get(&lane) else { return Ok(()) };
+        let request = match errand {
+            Errand::Workflow(errand) => self.workflow_request(&lane, errand, repeated)?,
+            Errand::Schedule(errand) => self.schedule_request(&lane, errand)?,
+            Errand::Batch(errand) => self.batch_request(&lane, errand)?,
+        };
         let Some(request) = request else {
             self.errands.finish(lane);
             return Ok(());
         };
+        let bytes = request.bytes();
+        self.toll.add(bytes);
+        // One that has waited for room has had its turn.
+        if matches!(errand, Errand::Batch(batch::Errand::Operate { .. }))
+            && room.is_none()
+            && let Err(until) = self.pace(&lane.run)
+        {
+            self.errands.hold(lane, until);
+            return Ok(());
+        }
+        self.errands.sent(&lane);
+        let allowance = &self.context.gates.large_errands;
+        match room.map_or_else(|| self.errands.large.ask(allowance, &lane, bytes), Room::Granted) {
+            Room::NotNeeded => self.try_once(lane, errand, request, None),
+            Room::Granted(room) => self.try_once(lane, errand, request, Some(room)),
+            Room::InLine => {}
+        }
+        Ok(())
+    }
+
+    /// None: it is not wanted any more, or is done without one.
+    fn workflow_request(
+        &mut self,
+        lane: &Lane,
+        errand: workflow::Errand,
+        repeated: bool,
+    ) -> Result<Option<Request>, Stop> {
+        let request = match self.errand_request(&lane.run, errand) {
+            Ok(request) => request,
+            Err(Fault::Stop(stop)) => return Err(stop),
+            Err(Fault::Caller(error)) => {
+                tracing::warn!(run = ?lane.run, ?errand, %error, "an errand waits for another leader");
+                None
+            }
+        };
+        match request {
+            None => Ok(None),
+            Some(ErrandRequest::Itself) => {
+                self.finish_errand(&lane.run, errand, errand::to_itself(errand)).map(|()| None)
+            }
+            Some(request) => {
+                let (cell, request) = errand::wire(lane.run.workflow.namespace_id.as_str(), request, repeated);
+                Ok(Some(Request::History(cell, Box::new(request))))
+            }
+        }
+    }
+
+    fn schedule_request(&mut self, lane: &Lane, errand: schedule::Errand) -> Result<Option<Request>, Stop> {
+        let request = self.wanted::<schedule::State, _>(&lane.run, |state| state.errand_request(errand))?;
         let schedule = &lane.run.workflow;
         let (namespace_id, id) = (schedule.namespace_id.as_str(), schedule.workflow_id.as_str());
-        let (cell, request) = errand::wire_of_schedule(namespace_id, id, request);
-        self.send(lane, Errand::Schedule(errand), Request::History(cell, Box::new(request)));
-        Ok(())
+        let wire = request.map(|request| errand::wire_of_schedule(namespace_id, id, request));
+        Ok(wire.map(|(cell, request)| Request::History(cell, Box::new(request))))
     }
 
     /// What an execution asks for, if it is still there and wants it.
@@ -305,15 +359,11 @@ impl Leader {
         }
     }
 
-    pub(super) fn send(&mut self, lane: Lane, errand: Errand, request: Request) {
-        self.try_once(lane, errand, request, false);
-    }
-
-    fn try_once(&mut self, lane: Lane, errand: Errand, request: Request, early: bool) {
+    fn try_once(&mut self, lane: Lane, errand: Errand, request: Request, room: Option<Claim>) {
+        let early = matches!(errand, Errand::Workflow(errand) if self.state(&lane.run).is_early(errand));
         let namespace_id = lane.run.workflow.namespace_id.as_str().to_owned();
         let namespace = self.context.namespaces.by_id(&namespace_id);
         let namespace = namespace.map(|namespace| namespace.name.clone()).unwrap_or_default();
-        self.errands.sent(&lane);
         let (router, patience) = (self.context.router.clone(), self.context.config.errand_timeout);
         let attempt = async move || {
             let started = Instant::now();
@@ -332,6 +382,7 @@ impl Leader {
                 }
             };
             let answer = tokio::time::timeout_at(deadline, answer).await;
+            drop(room);
             let labels = [count::errand_name(errand), count::TRANSFER];
             metrics::TASK_LATENCY_PROCESSING.record(labels, started.elapsed());
             let answer = answer.ok().filter(|_| !Mishap::AnswerLost.strikes());

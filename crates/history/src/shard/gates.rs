@@ -24,6 +24,10 @@ const SLOT_MIN: Duration = Duration::from_millis(1);
 const SLOT_MAX: Duration = Duration::from_millis(10);
 /// An errand that takes longer most likely waits for a node that is far or away, and gives its place to one that can be done.
 const PLACE_MAX: Duration = Duration::from_millis(50);
+/// An errand is large when no more than so many of its kind fill their room. That is half of what 64 shards have under way.
+const LARGE_ERRANDS_MAX: u64 = 2048;
+/// A large errand that takes longer most likely waits for a shard that is away, and counts no more.
+const ERRAND_ROOM_MAX: Duration = Duration::from_secs(1);
 /// After so long a reset goes to the end of the line. Were that short, all of a crowd would end late.
 const RESET_PLACE_MAX: Duration = Duration::from_secs(5);
 /// One reads while another one writes. Who keeps a place for much longer than it may cannot commit.
@@ -37,6 +41,8 @@ pub(crate) struct Gates {
     /// For shards whose toll is due. Not the same one: their requests wait meanwhile, and must not for a flood.
     pub(super) toll: Turnstile,
     places: Semaphore,
+    /// For errands with large requests.
+    pub(super) large_errands: Arc<Allowance>,
     resets: Arc<Allowance>,
 }
 
@@ -94,7 +100,18 @@ impl Gates {
         let threads = Handle::try_current().map_or(1, |runtime| runtime.metrics().num_workers());
         let places = Semaphore::new(config.errand_places.saturating_mul(threads).min(Semaphore::MAX_PERMITS));
         let resets = Allowance::new(RESETS);
-        Self { last_slot: Mutex::default(), chores: Turnstile::new(), toll: Turnstile::new(), places, resets }
+        // Twice what their receiver takes at once, so that it never waits for the next.
+        let bytes_max = config.allowance_bytes.saturating_mul(2);
+        let large_bytes_min = bytes_max / LARGE_ERRANDS_MAX;
+        let large_errands = Allowance::new(Terms { bytes_max, large_bytes_min, lapses_after: ERRAND_ROOM_MAX });
+        Self {
+            last_slot: Mutex::default(),
+            chores: Turnstile::new(),
+            toll: Turnstile::new(),
+            places,
+            large_errands,
+            resets,
+        }
     }
 
     pub(super) fn place_for_reset(&self) -> ResetPlace {

@@ -236,8 +236,8 @@ impl Leader {
     ) -> Ended {
         let mut pulled = Vec::with_capacity(self.context.config.batch_inputs_max);
         let Err(stop) = self.turns(&mut inputs, &mut pulled, &mut tenure, shutdown).await;
-        // Nobody looks at them any more, and what follows may take long: they would keep their places from other shards.
-        self.errands.tries.clear();
+        // What follows may take long.
+        self.errands.abandon();
         let next_seq = match stop {
             Stop::Notice => tokio::select! {
                 is_whole = self.put_in_order() => is_whole.then_some(self.next_seq),
@@ -399,6 +399,7 @@ impl Leader {
                     self.archival.doubt.dispel(at);
                 }
                 Some(()) = self.resets.awaited.next(), if !self.resets.awaited.is_empty() => {}
+                Some(()) = self.errands.large.awaited.next(), if !self.errands.large.awaited.is_empty() => {}
                 Some(()) = breather.next(), if !breather.is_empty() => {}
                 Some(()) = flood.passed(), if flood.is_queued() => {}
                 Some(()) = paying.next(), if !paying.is_empty() => self.toll.note_paid(),
@@ -466,7 +467,7 @@ impl Leader {
             has_more |= self.search_and_fire(flood, now)?;
             self.sweep(now)?;
             has_more |= self.refill_errands()?;
-            self.send_errands()?;
+            has_more |= self.send_errands()?;
             has_more |= self.archive()?;
             has_more |= self.prepare_resets()?;
             self.evict();

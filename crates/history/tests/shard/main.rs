@@ -25,6 +25,7 @@ mod dispatch;
 mod failover;
 mod floods;
 mod histories;
+mod large_errands;
 mod large_tasks;
 mod linger;
 mod long_lived;

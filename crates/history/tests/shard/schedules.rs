@@ -9,7 +9,7 @@ use api::Error;
 use api::internal::history_request::Request;
 use base::Timestamp;
 use history::VisibleRows;
-use temporalio_protos::temporal::api::common::v1::WorkflowType;
+use temporalio_protos::temporal::api::common::v1::{Payloads, WorkflowType};
 use temporalio_protos::temporal::api::enums::v1::ScheduleOverlapPolicy as Overlap;
 use temporalio_protos::temporal::api::schedule::v1::{
     BackfillRequest, IntervalSpec, Schedule, ScheduleAction, SchedulePatch, SchedulePolicies, ScheduleSpec,
@@ -29,10 +29,15 @@ use crate::world::{Life, World};
 const MINUTE: Duration = Duration::from_secs(60);
 
 async fn create(client: &Client, id: &str, overlap: Overlap) {
+    create_with(client, id, overlap, None).await;
+}
+
+pub(crate) async fn create_with(client: &Client, id: &str, overlap: Overlap, input: Option<Payloads>) {
     let workflow = NewWorkflowExecutionInfo {
         workflow_id: format!("of-{id}"),
         workflow_type: Some(WorkflowType { name: "type".into() }),
         task_queue: Some(TaskQueue { name: QUEUE.into(), ..TaskQueue::default() }),
+        input,
         ..NewWorkflowExecutionInfo::default()
     };
     let interval = IntervalSpec { interval: Some(prost_types::Duration { seconds: 60, nanos: 0 }), phase: None };
@@ -55,7 +60,7 @@ async fn describe(client: &Client, id: &str) -> Result<wf::DescribeScheduleRespo
     client.call(id, Request::DescribeSchedule(request)).await
 }
 
-async fn trigger(client: &Client, id: &str, request_id: &str) {
+pub(crate) async fn trigger(client: &Client, id: &str, request_id: &str) {
     let patch =
         SchedulePatch { trigger_immediately: Some(TriggerImmediatelyRequest::default()), ..SchedulePatch::default() };
     let request = wf::PatchScheduleRequest {
@@ -68,7 +73,7 @@ async fn trigger(client: &Client, id: &str, request_id: &str) {
 }
 
 /// The ids of all runs whose workflow id begins so, in order.
-async fn started(life: &Life, prefix: &str) -> Vec<String> {
+pub(crate) async fn started(life: &Life, prefix: &str) -> Vec<String> {
     let rows = VisibleRows::new(Arc::new(life.store().await.clone()));
     let (mut ids, mut cursor) = (Vec::new(), None);
     loop {

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use api::Error;
@@ -82,6 +82,27 @@ impl HistoryService for Hindered {
         if request.request.as_ref().is_some_and(&self.is_hindered) {
             return Err(Error::Unavailable("hindered".into()));
         }
+        self.handle.call(request, deadline).await
+    }
+}
+
+struct Delayed {
+    handle: Handle,
+    delay: fn(&Request) -> Option<Duration>,
+    /// Each that is under way has a copy.
+    under_way: Arc<()>,
+    most: Arc<AtomicUsize>,
+}
+
+#[async_trait]
+impl HistoryService for Delayed {
+    async fn call(&self, request: Box<HistoryRequest>, deadline: Instant) -> Result<HistoryResponse, Error> {
+        let Some(delay) = request.request.as_ref().and_then(self.delay) else {
+            return self.handle.call(request, deadline).await;
+        };
+        let under_way = Arc::clone(&self.under_way);
+        self.most.fetch_max(Arc::strong_count(&under_way) - 1, Ordering::Relaxed);
+        tokio::time::sleep(delay).await;
         self.handle.call(request, deadline).await
     }
 }
@@ -238,6 +259,14 @@ impl Life {
     pub(crate) fn hinder(&self, is_hindered: impl Fn(&Request) -> bool + Send + Sync + 'static) {
         let hindered = Hindered { handle: self.handle.clone(), is_hindered: Box::new(is_hindered) };
         self.node.router().serve_history(Arc::new(hindered));
+    }
+
+    /// Requests take so much longer. What is returned has the most of those that were under way at once.
+    pub(crate) fn delay(&self, delay: fn(&Request) -> Option<Duration>) -> Arc<AtomicUsize> {
+        let (handle, most) = (self.handle.clone(), Arc::new(AtomicUsize::new(0)));
+        let delayed = Delayed { handle, delay, under_way: Arc::new(()), most: Arc::clone(&most) };
+        self.node.router().serve_history(Arc::new(delayed));
+        most
     }
 
     /// How many shards this node leads.

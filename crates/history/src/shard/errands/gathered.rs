@@ -22,11 +22,7 @@ impl Errands {
 
     /// Its lane stays taken until it is recorded, or a refill would send it again. Says how many the schedule has now.
     fn gather(&mut self, lane: &Lane, errand: Errand, outcome: ErrandOutcome) -> usize {
-        if let Some(entry) = self.entries.get_mut(lane) {
-            entry.place = Place::Answered;
-            let repeated = entry.repeated;
-            self.line(repeated).under_way -= 1;
-        }
+        self.came_back(lane, Place::Answered);
         let gathered = self.gathered.entry(lane.run.clone()).or_default();
         gathered.push((errand, outcome));
         gathered.len()

@@ -1,0 +1,62 @@
+//! A request is a copy of what its run has, and a schedule has one input for all its starts: 64 shards with 64 errands each could
+//! hold gigabytes. So a large one needs room in an allowance of the node, from before it asks for a place until it is answered.
+//!
+//! One that finds none is dropped, and made again when its turn has come. Meanwhile it counts as under way.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use base::Reached;
+use consensus::{Allowance, Claim};
+use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesUnordered;
+
+use super::Lane;
+
+/// Of a shard.
+#[derive(Default)]
+pub(in crate::shard) struct LargeErrands {
+    /// With their bytes, oldest first.
+    line: VecDeque<(Lane, usize)>,
+    /// Of the first in line. Only one, so that shards take turns.
+    claim: Option<Claim>,
+    /// Wakes the loop when that is granted.
+    pub(in crate::shard) awaited: FuturesUnordered<BoxFuture<'static, ()>>,
+}
+
+pub(super) enum Room {
+    NotNeeded,
+    Granted(Claim),
+    InLine,
+}
+
+impl LargeErrands {
+    pub(super) fn ask(&mut self, allowance: &Arc<Allowance>, lane: &Lane, bytes: usize) -> Room {
+        if (bytes as u64) < allowance.large_bytes_min() {
+            return Room::NotNeeded;
+        }
+        self.line.push_back((lane.clone(), bytes));
+        if self.line.len() == 1
+            && let Some((_, claim)) = self.next(allowance)
+        {
+            return Room::Granted(claim);
+        }
+        Reached::ErrandWaitedForRoom.note();
+        Room::InLine
+    }
+
+    /// The first in line, if it has room. If not, the loop is woken when it has.
+    pub(super) fn next(&mut self, allowance: &Arc<Allowance>) -> Option<(Lane, Claim)> {
+        let (_, bytes) = self.line.front()?;
+        let claim = self.claim.take().unwrap_or_else(|| allowance.claim(*bytes, || 1).expect("it is large"));
+        if claim.is_granted() {
+            self.awaited.clear();
+            return self.line.pop_front().map(|(lane, _)| (lane, claim));
+        }
+        if self.awaited.is_empty() {
+            self.awaited.push(Box::pin(claim.decided()));
+        }
+        self.claim = Some(claim);
+        None
+    }
+}
