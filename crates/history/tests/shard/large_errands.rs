@@ -34,7 +34,7 @@ fn is_start_of(request: &Request, prefix: &str) -> bool {
 }
 
 #[test]
-fn no_more_are_under_way_than_fit_and_each_is_sent_as_soon_as_it_does() {
+fn no_more_are_under_way_than_fit() {
     let mut world = World::new();
     world.config.allowance_bytes = (FITTING * LARGE / 2) as u64;
     world.live(async |life| {
@@ -42,7 +42,7 @@ fn no_more_are_under_way_than_fit_and_each_is_sent_as_soon_as_it_does() {
         let other = elsewhere(&life.client, "large");
         let ids = ["large", &other];
         miss(&world, life, &ids.map(|id| (id, LARGE))).await;
-        // A shard sees the clock within a second, and would see room no sooner if nothing told it.
+        // A shard sees the clock within a second.
         sleep(Duration::from_millis(1500)).await;
         assert_eq!(
             (started(life, "of-large").await.len(), most.load(Ordering::Relaxed)),
@@ -52,7 +52,7 @@ fn no_more_are_under_way_than_fit_and_each_is_sent_as_soon_as_it_does() {
 }
 
 #[test]
-fn those_that_hang_hold_up_no_small_one_and_large_ones_for_a_while() {
+fn a_few_that_hang_hold_up_no_small_one_and_large_ones_for_a_while() {
     let mut world = World::new();
     // A start has some hundred bytes beside its input.
     world.config.allowance_bytes = 1 << 20;
