@@ -7,6 +7,7 @@
 //! the reset not be finished, a wake-up of a run that does not exist removes them.
 
 use std::collections::BTreeSet;
+use std::mem::take;
 use std::time::Duration;
 
 use api::Error;
@@ -39,11 +40,18 @@ pub(super) struct Order {
     pub(super) request: ResetWorkflowExecutionRequest,
 }
 
+#[derive(Default)]
+enum Stage {
+    /// Until the fork. Then the new run gets its state.
+    Copying(Box<Rebuild>),
+    Reapplying(Reapplier),
+    /// The last step is taken.
+    #[default]
+    Finished,
+}
+
 pub(super) struct Resetting {
-    /// Until the fork. Then `new` gets its state.
-    rebuild: Option<Rebuild>,
-    /// From the fork until the last step.
-    reapplier: Option<Reapplier>,
+    stage: Stage,
     pub(super) new: Draft,
     /// The run and the event that are read next; None at the end.
     next: Option<(RunKey, i64)>,
@@ -70,7 +78,8 @@ impl Resetting {
     pub(super) fn bytes(&self) -> usize {
         let rows: BTreeSet<_> = self.new.rows.iter().collect();
         let state: usize = rows.into_iter().filter_map(|row| self.new.state.encode_row(row)).map(|row| row.len()).sum();
-        state + self.reapplier.as_ref().map_or(0, Reapplier::bytes) + self.unwritten_bytes() + self.reapplied_bytes
+        let remembered = if let Stage::Reapplying(reapplier) = &self.stage { reapplier.bytes() } else { 0 };
+        state + remembered + self.unwritten_bytes() + self.reapplied_bytes
     }
 
     /// Just after its last piece: whether it has followed the base up to this run, which is open.
@@ -92,8 +101,7 @@ impl Leader {
             now: self.read_clock(),
         };
         Ok(Box::new(Resetting {
-            rebuild: Some(Rebuild::new(self.state(base), fork)),
-            reapplier: None,
+            stage: Stage::Copying(Box::new(Rebuild::new(self.state(base), fork))),
             new: Draft::new(run, self.unborn.clone()),
             next: Some((base.clone(), 1)),
             batches: Vec::new(),
@@ -113,7 +121,7 @@ impl Leader {
                 resetting.next = None;
                 break;
             }
-            let is_copied = resetting.rebuild.is_some();
+            let is_copied = matches!(resetting.stage, Stage::Copying(_));
             let end = if is_copied { order.fork() } else { self.state(&run).next_event_id() };
             if first >= end {
                 let is_missed = Planted::ResetMissesLatecomers.is_on() && resetting.removal.is_some();
@@ -146,16 +154,21 @@ impl Leader {
             check_boundary(events.last(), fork)?;
             (batch.bytes, batch.next) = (wire::encode_history(events.iter()), fork);
         }
-        let rebuild = resetting.rebuild.as_mut().expect("the batch with the fork is the last that is copied");
+        let Stage::Copying(mut rebuild) = take(&mut resetting.stage) else {
+            unreachable!("the batch with the fork is the last that is copied")
+        };
         events.into_iter().for_each(|event| rebuild.fold(event, &self.context.config.limits));
         let next = batch.next;
         resetting.batches.push(batch);
         resetting.next = Some((order.base.clone(), next));
-        let Some(rebuild) = resetting.rebuild.take_if(|_| next == fork) else { return Ok(()) };
+        if next != fork {
+            resetting.stage = Stage::Copying(rebuild);
+            return Ok(());
+        }
         let Rebuilt { state, rows, reset, reapplier } = rebuild.finish();
         (resetting.new.state, resetting.new.rows) = (state.into(), rows.into_iter().collect());
         resetting.next.take_if(|_| reapplier.keeps_nothing());
-        resetting.reapplier = Some(reapplier);
+        resetting.stage = Stage::Reapplying(reapplier);
         self.step(&mut resetting.new, Command::Reset(Box::new(reset)))?;
         Ok(())
     }
@@ -184,7 +197,9 @@ impl Leader {
         run: &RunKey,
         events: impl Iterator<Item = HistoryEvent>,
     ) -> Result<(), Fault> {
-        let reapplier = resetting.reapplier.as_mut().expect("nothing is reapplied before the fork");
+        let Stage::Reapplying(reapplier) = &mut resetting.stage else {
+            unreachable!("nothing is reapplied before the fork")
+        };
         let Some(reapplied) = reapplier.keep(run.run_id.as_str(), events) else { return Ok(()) };
         resetting.reapplied_bytes += reapplied.bytes();
         self.step_or_refuse(resetting, Command::Reapply(reapplied))?;
@@ -196,7 +211,9 @@ impl Leader {
     }
 
     pub(super) fn take_last_step(&mut self, resetting: &mut Resetting) -> Result<(), Fault> {
-        let reapplier = resetting.reapplier.take().expect("no reset ends before its fork, or twice");
+        let Stage::Reapplying(reapplier) = take(&mut resetting.stage) else {
+            unreachable!("no reset ends before its fork, or twice")
+        };
         self.step_or_refuse(resetting, Command::FinishReset(Box::new(reapplier.finish())))
     }
 
