@@ -119,13 +119,14 @@ impl Leader {
         })
     }
 
-    /// Lets a job do its next operation now, or says when.
-    pub(super) fn pace(&mut self, job: &RunKey) -> Result<(), Instant> {
-        let asked = self.batches.get(&job.workflow).map_or(0.0, State::operations_per_second_max);
+    /// Lets a job do this operation now, or says until when it has to wait. One that is not wanted any more does not.
+    pub(super) fn pace(&mut self, job: &RunKey, operation: Errand) -> Result<Option<Instant>, Stop> {
+        let rate = |state: &State| state.errands().contains(&operation).then(|| state.operations_per_second_max());
+        let Some(asked) = self.wanted::<State, _>(job, rate)? else { return Ok(None) };
         let namespace = self.context.namespaces.by_id(job.workflow.namespace_id.as_str());
         let name = namespace.as_ref().map_or("", |namespace| namespace.name.as_str());
         let interval = interval(asked, &self.context.namespaces.dynamic(), name);
-        self.paces.take(job, Instant::now(), interval)
+        Ok(self.paces.take(job, Instant::now(), interval).err())
     }
 }
 

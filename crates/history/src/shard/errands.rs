@@ -282,6 +282,14 @@ impl Leader {
     /// `room` is that of a large one which has waited for it.
     fn send_errand(&mut self, lane: Lane, room: Option<Claim>) -> Result<(), Stop> {
         let Some(&Entry { errand, repeated, .. }) = self.errands.entries.get(&lane) else { return Ok(()) };
+        // One that has waited for room has had its turn.
+        if let Errand::Batch(operation @ batch::Errand::Operate { .. }) = errand
+            && room.is_none()
+            && let Some(until) = self.pace(&lane.run, operation)?
+        {
+            self.errands.hold(lane, until);
+            return Ok(());
+        }
         let request = match errand {
             Errand::Workflow(errand) => self.workflow_request(&lane, errand, repeated)?,
             Errand::Schedule(errand) => self.schedule_request(&lane, errand)?,
@@ -293,14 +301,6 @@ impl Leader {
         };
         let bytes = request.bytes();
         self.toll.add(bytes);
-        // One that has waited for room has had its turn.
-        if matches!(errand, Errand::Batch(batch::Errand::Operate { .. }))
-            && room.is_none()
-            && let Err(until) = self.pace(&lane.run)
-        {
-            self.errands.hold(lane, until);
-            return Ok(());
-        }
         self.errands.sent(&lane);
         let allowance = &self.context.gates.large_errands;
         match room.map_or_else(|| self.errands.large.ask(allowance, &lane, bytes), Room::Granted) {
