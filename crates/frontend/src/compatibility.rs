@@ -184,7 +184,7 @@ pub const TABLE: &[Row] = &[
     (
         "DescribeSchedule",
         State::Complete,
-        "Tells at once that a workflow has ended, also of those that others may run beside.",
+        "Tells at once that a workflow has ended, also of those that others may run beside. While more than 64 actions start at once, up to 63 that have started may not be told yet.",
     ),
     (
         "UpdateSchedule",
