@@ -1,5 +1,11 @@
 //! What a schedule has to do at workflows: start them, and ask them to end. Each at least once
 //! and until it is done; who is asked again recognises the request.
+//!
+//! A start is recognised while its chain is the last of its workflow id. Triggers of one second and backfills that overlap
+//! share their id, so each of those waits until it is written down what came of the one before.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
 
 use jiff::tz::Offset;
 use temporalio_protos::temporal::api::common::v1::{Payload, SearchAttributes, WorkflowExecution};
@@ -8,9 +14,8 @@ use temporalio_protos::temporal::api::workflowservice::v1 as wf;
 
 use super::state::State;
 use crate::policy::derived_id::derived_id;
-use crate::stored::{BufferedAction, RunningAction, StartingAction, StopMode};
+use crate::stored::{RunningAction, StartingAction, StopMode};
 
-const NANOS: u64 = 1_000_000_000;
 const CANCELLED: &str = "cancelled by schedule overlap policy";
 const TERMINATED: &str = "terminated by schedule overlap policy";
 const STARTED_TIME: &str = "TemporalScheduledStartTime";
@@ -44,7 +49,10 @@ pub enum ErrandOutcome {
 impl State {
     pub(crate) fn open_errands(&self) -> Vec<Errand> {
         let progress = &self.progress;
-        let starting = progress.starting.iter().filter(|start| start.outcome.is_none());
+        let mut seconds = BTreeSet::new();
+        // All that are starting have one prefix.
+        let starting =
+            progress.starting.iter().filter(|start| start.outcome.is_none() && seconds.insert(start.second()));
         let stopping = progress.running.iter().filter(|run| run.stop() != StopMode::Unspecified && !run.stop_sent);
         let starts = starting.map(|start| Errand::Start(start.number));
         starts.chain(stopping.map(|run| Errand::Stop(run.number))).collect()
@@ -69,15 +77,14 @@ impl State {
     /// The workflow's id tells the time of the action.
     pub(crate) fn workflow_id(&self, start: &StartingAction) -> String {
         let prefix = start.former_workflow_id.as_deref().unwrap_or(self.workflow_id_prefix());
-        format!("{prefix}-{}", nominal_second(&start.action.unwrap_or_default()))
+        format!("{prefix}-{}", start.second_as_text())
     }
 
     /// Whether a workflow of this id was asked to start, and it is not known what came of that.
     pub(crate) fn is_starting(&self, workflow_id: &str) -> bool {
         // There may be a thousand, and to write a time costs far more than to compare it.
         let Some(second) = second_in(workflow_id) else { return false };
-        let is_then = |start: &&StartingAction| start.action.unwrap_or_default().nominal_time / NANOS == second;
-        let mut starts = self.progress.starting.iter().filter(is_then);
+        let mut starts = self.progress.starting.iter().filter(|start| start.second() == second);
         starts.any(|start| start.outcome.is_none() && self.workflow_id(start) == workflow_id)
     }
 
@@ -93,7 +100,7 @@ impl State {
         let reuse =
             if action.manual { WorkflowIdReusePolicy::AllowDuplicate } else { WorkflowIdReusePolicy::RejectDuplicate };
         let mut fields = workflow.search_attributes.unwrap_or_default().indexed_fields;
-        fields.insert(STARTED_TIME.to_owned(), json(&nominal_second(action)));
+        fields.insert(STARTED_TIME.to_owned(), json(&start.second_as_text()));
         fields.insert(STARTED_BY.to_owned(), json(&self.definition.schedule_id));
         Some(wf::StartWorkflowExecutionRequest {
             namespace: self.definition.namespace.clone(),
@@ -150,14 +157,21 @@ impl State {
     }
 }
 
-/// `2026-12-17T14:00:00Z`
-fn nominal_second(action: &BufferedAction) -> String {
-    let seconds = i64::try_from(action.nominal_time / NANOS).unwrap_or(i64::MAX);
-    let time = jiff::Timestamp::from_second(seconds).unwrap_or(jiff::Timestamp::MAX);
-    Offset::UTC.to_datetime(time).strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
+impl StartingAction {
+    /// Its nominal time, since 1970.
+    fn second(&self) -> u64 {
+        Duration::from_nanos(self.action.unwrap_or_default().nominal_time).as_secs()
+    }
+
+    /// `2026-12-17T14:00:00Z`
+    fn second_as_text(&self) -> String {
+        let second = i64::try_from(self.second()).unwrap_or(i64::MAX);
+        let time = jiff::Timestamp::from_second(second).unwrap_or(jiff::Timestamp::MAX);
+        Offset::UTC.to_datetime(time).strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
+    }
 }
 
-/// The [`nominal_second`] with which the id of a workflow ends, since 1970.
+/// The [second](StartingAction::second) with which the id of a workflow ends.
 fn second_in(workflow_id: &str) -> Option<u64> {
     let text = workflow_id.get(workflow_id.len().checked_sub("2026-12-17T14:00:00Z".len())?..)?;
     u64::try_from(text.parse::<jiff::Timestamp>().ok()?.as_second()).ok()

@@ -10,7 +10,7 @@ use tokio::time::sleep;
 
 use crate::children::elsewhere;
 use crate::schedules::{create_with, started, trigger};
-use crate::world::{Life, World};
+use crate::world::{Life, Trouble, World};
 
 const LARGE: usize = 50_000;
 const FITTING: usize = 4;
@@ -38,7 +38,7 @@ fn no_more_are_under_way_than_fit() {
     let mut world = World::new();
     world.config.allowance_bytes = (FITTING * LARGE / 2) as u64;
     world.live(async |life| {
-        let most = life.delay(|request| is_start_of(request, "large").then_some(A_WHILE));
+        let most = life.trouble(|request| is_start_of(request, "large").then_some(Trouble::Late(A_WHILE)));
         let other = elsewhere(&life.client, "large");
         let ids = ["large", &other];
         miss(&world, life, &ids.map(|id| (id, LARGE))).await;
@@ -57,7 +57,7 @@ fn a_few_that_hang_hold_up_no_small_one_and_large_ones_for_a_while() {
     // A start has some hundred bytes beside its input.
     world.config.allowance_bytes = 1 << 20;
     world.live(async |life| {
-        life.delay(|request| is_start_of(request, "hangs").then_some(Duration::from_secs(3600)));
+        life.trouble(|request| is_start_of(request, "hangs").then_some(Trouble::Late(Duration::MAX)));
         miss(&world, life, &[("hangs", 1 << 20)]).await;
         sleep(Duration::from_millis(1100)).await;
         for (id, bytes) in [("small", 0), ("large", LARGE)] {

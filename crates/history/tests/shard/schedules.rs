@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use api::Error;
@@ -19,12 +19,12 @@ use temporalio_protos::temporal::api::taskqueue::v1::TaskQueue;
 use temporalio_protos::temporal::api::workflow::v1::NewWorkflowExecutionInfo;
 use temporalio_protos::temporal::api::workflowservice::v1 as wf;
 use tokio::sync::Notify;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use crate::children::until;
 use crate::client::{Client, QUEUE, complete_workflow};
 use crate::resets::reset;
-use crate::world::{Life, World};
+use crate::world::{Life, Trouble, World};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
@@ -70,6 +70,18 @@ pub(crate) async fn trigger(client: &Client, id: &str, request_id: &str) {
         ..wf::PatchScheduleRequest::default()
     };
     client.raw(id, Request::PatchSchedule(request)).await.unwrap();
+}
+
+/// Of `x`: each for so many of its times, from the same one on.
+async fn backfill(client: &Client, lengths: &[u32]) {
+    let from = Timestamp::from_millis(1_600_000_000_000);
+    let one = |&times: &u32| {
+        let (start_time, end_time) = (Some(from.to_proto()), Some((from + times * MINUTE).to_proto()));
+        BackfillRequest { start_time, end_time, ..Default::default() }
+    };
+    let patch = Some(SchedulePatch { backfill_request: lengths.iter().map(one).collect(), ..Default::default() });
+    let request = wf::PatchScheduleRequest { schedule_id: "x".into(), patch, ..Default::default() };
+    client.raw("x", Request::PatchSchedule(request)).await.unwrap();
 }
 
 /// The ids of all runs whose workflow id begins so, in order.
@@ -197,12 +209,7 @@ fn an_action_of_a_long_backfill_costs_what_one_of_a_short_one_does() {
         world.live(async |life| {
             let client = &life.client;
             create(client, "x", Overlap::AllowAll).await;
-            let from = Timestamp::from_millis(1_600_000_000_000);
-            let (start_time, end_time) = (Some(from.to_proto()), Some((from + actions * MINUTE).to_proto()));
-            let backfill_request = vec![BackfillRequest { start_time, end_time, ..Default::default() }];
-            let patch = Some(SchedulePatch { backfill_request, ..Default::default() });
-            let request = wf::PatchScheduleRequest { schedule_id: "x".into(), patch, ..Default::default() };
-            client.raw("x", Request::PatchSchedule(request)).await.unwrap();
+            backfill(client, &[actions]).await;
             until(async || describe(client, "x").await.unwrap().info.unwrap().action_count >= actions.into()).await;
             life.store().await;
         });
@@ -210,6 +217,38 @@ fn an_action_of_a_long_backfill_costs_what_one_of_a_short_one_does() {
     };
     let (short, long) = (bytes_each(50), bytes_each(1500));
     assert!(long <= short * 5 / 4, "{long} bytes beside {short}");
+}
+
+#[test]
+fn a_start_that_is_asked_for_again_is_not_hidden_by_the_next_of_its_workflow_id() {
+    World::new().live(async |life| {
+        let client = &life.client;
+        // Then the schedule has no time of its own for a minute.
+        create(client, "x", Overlap::AllowAll).await;
+        until_taken(life, 1).await;
+        client.complete(&client.poll_workflow(QUEUE).await, vec![complete_workflow()]).await.unwrap();
+        let (first, began) = (OnceLock::new(), Instant::now());
+        life.trouble(move |request| {
+            let Request::StartScheduled(start) = request else { return None };
+            let id = &start.request.as_ref().unwrap().request_id;
+            if id == first.get_or_init(|| id.clone()) {
+                (began.elapsed() < MINUTE / 4).then_some(Trouble::AnswerLost)
+            } else {
+                // The workflow of the first has ended when this comes.
+                Some(Trouble::Late(Duration::from_secs(1)))
+            }
+        });
+        backfill(client, &[1, 1]).await;
+        let work = async {
+            loop {
+                client.complete(&client.poll_workflow(QUEUE).await, vec![complete_workflow()]).await.unwrap();
+            }
+        };
+        let Err(_) = timeout(MINUTE * 3 / 4, work).await;
+        let ids = started(life, "of-x-2020").await;
+        assert!(ids.len() == 2 && ids[0] == ids[1], "{ids:?}");
+        until_taken(life, 1 + 2).await;
+    });
 }
 
 /// Creates `x`, and puts the clock forward by so many of its times. No other one comes for a minute.
@@ -226,12 +265,12 @@ async fn until_taken(life: &Life, count: usize) {
     assert_eq!((taken().await, reached), (count as u64, Ok(())));
 }
 
-/// Only so many workflows can start. What is returned tells of the first that cannot.
-fn let_start(life: &Life, count: usize) -> Arc<Notify> {
+/// Only so many workflows start without that trouble. What is returned tells of the first that has it.
+fn let_start(life: &Life, count: usize, trouble: Trouble) -> Arc<Notify> {
     let (passed, failed) = (Mutex::new(BTreeSet::new()), Arc::new(Notify::new()));
     let told = Arc::clone(&failed);
-    life.hinder(move |request| {
-        let Request::StartScheduled(start) = request else { return false };
+    life.trouble(move |request| {
+        let Request::StartScheduled(start) = request else { return None };
         let (mut passed, id) = (passed.lock().unwrap(), &start.request.as_ref().unwrap().workflow_id);
         if passed.len() < count {
             passed.insert(id.clone());
@@ -239,7 +278,7 @@ fn let_start(life: &Life, count: usize) -> Arc<Notify> {
         if !passed.contains(id) {
             failed.notify_one();
         }
-        !passed.contains(id)
+        (!passed.contains(id)).then_some(trouble)
     });
     told
 }
@@ -265,7 +304,7 @@ fn answers_that_are_gathered_do_not_wait_for_starts_that_fail() {
     // So that the last answer has come before the others are sent.
     world.config.errands_in_flight_max = 1;
     world.live(async |life| {
-        let_start(life, 1 + 10);
+        let_start(life, 1 + 10, Trouble::NoLeader);
         miss(&world, life, 200).await;
         until_taken(life, 1 + 10).await;
     });
@@ -276,9 +315,12 @@ fn starts_whose_answers_were_gathered_and_lost_count_once() {
     let mut world = World::new();
     world.config.errands_in_flight_max = 4;
     world.live(async |life| {
-        let failed = let_start(life, 1 + 30);
+        let failed = let_start(life, 1 + 30, Trouble::Late(Duration::MAX));
         miss(&world, life, 200).await;
         failed.notified().await;
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        let taken = describe(&life.client, "x").await.unwrap().info.unwrap().action_count;
+        assert_eq!((started(life, "of-x").await.len(), taken), (1 + 30, 1), "thirty are gathered");
     });
     // The next life goes on from where that clock was.
     world.ahead_millis.store(0, Ordering::Relaxed);

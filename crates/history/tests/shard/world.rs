@@ -71,39 +71,36 @@ pub(crate) struct Life {
     _tasks: JoinSet<()>,
 }
 
-struct Hindered {
-    handle: Handle,
-    is_hindered: Box<dyn Fn(&Request) -> bool + Send + Sync>,
+/// What goes wrong with a request.
+#[derive(Clone, Copy)]
+pub(crate) enum Trouble {
+    NoLeader,
+    Late(Duration),
+    AnswerLost,
 }
 
-#[async_trait]
-impl HistoryService for Hindered {
-    async fn call(&self, request: Box<HistoryRequest>, deadline: Instant) -> Result<HistoryResponse, Error> {
-        if request.request.as_ref().is_some_and(&self.is_hindered) {
-            return Err(Error::Unavailable("hindered".into()));
-        }
-        self.handle.call(request, deadline).await
-    }
-}
-
-struct Delayed {
+struct Troubled<F> {
     handle: Handle,
-    delay: fn(&Request) -> Option<Duration>,
-    /// Each that is under way has a copy.
-    under_way: Arc<()>,
+    trouble: F,
+    /// Each that is late, and under way, has a copy.
+    late: Arc<()>,
     most: Arc<AtomicUsize>,
 }
 
 #[async_trait]
-impl HistoryService for Delayed {
+impl<F: Fn(&Request) -> Option<Trouble> + Send + Sync + 'static> HistoryService for Troubled<F> {
     async fn call(&self, request: Box<HistoryRequest>, deadline: Instant) -> Result<HistoryResponse, Error> {
-        let Some(delay) = request.request.as_ref().and_then(self.delay) else {
-            return self.handle.call(request, deadline).await;
-        };
-        let under_way = Arc::clone(&self.under_way);
-        self.most.fetch_max(Arc::strong_count(&under_way) - 1, Ordering::Relaxed);
-        tokio::time::sleep(delay).await;
-        self.handle.call(request, deadline).await
+        match request.request.as_ref().and_then(&self.trouble) {
+            None => self.handle.call(request, deadline).await,
+            Some(Trouble::NoLeader) => Err(Error::Unavailable("hindered".into())),
+            Some(Trouble::AnswerLost) => self.handle.call(request, deadline).await.and(Err(Error::DeadlineExceeded)),
+            Some(Trouble::Late(delay)) => {
+                let late = Arc::clone(&self.late);
+                self.most.fetch_max(Arc::strong_count(&late) - 1, Ordering::Relaxed);
+                tokio::time::sleep(delay).await;
+                self.handle.call(request, deadline).await
+            }
+        }
     }
 }
 
@@ -257,15 +254,17 @@ impl Life {
 
     /// What `is_hindered` finds has no leader to go to.
     pub(crate) fn hinder(&self, is_hindered: impl Fn(&Request) -> bool + Send + Sync + 'static) {
-        let hindered = Hindered { handle: self.handle.clone(), is_hindered: Box::new(is_hindered) };
-        self.node.router().serve_history(Arc::new(hindered));
+        self.trouble(move |request| is_hindered(request).then_some(Trouble::NoLeader));
     }
 
-    /// Requests take so much longer. What is returned has the most of those that were under way at once.
-    pub(crate) fn delay(&self, delay: fn(&Request) -> Option<Duration>) -> Arc<AtomicUsize> {
+    /// From now on, and no other. What is returned has the most late requests that were under way at once.
+    pub(crate) fn trouble(
+        &self,
+        trouble: impl Fn(&Request) -> Option<Trouble> + Send + Sync + 'static,
+    ) -> Arc<AtomicUsize> {
         let (handle, most) = (self.handle.clone(), Arc::new(AtomicUsize::new(0)));
-        let delayed = Delayed { handle, delay, under_way: Arc::new(()), most: Arc::clone(&most) };
-        self.node.router().serve_history(Arc::new(delayed));
+        let troubled = Troubled { handle, trouble, late: Arc::new(()), most: Arc::clone(&most) };
+        self.node.router().serve_history(Arc::new(troubled));
         most
     }
 

@@ -1,7 +1,7 @@
 //! After an outage a schedule may start a thousand workflows at once. All of them are in one row, which each decision writes again:
 //! so their answers are *gathered*, and recorded together.
 //!
-//! One that is gathered and lost is like one that never came: the next leader asks again, and is recognised.
+//! One that is gathered and lost is like one that never came: the next leader asks again.
 
 use base::Reached;
 use execution::schedule::{Command, Errand, ErrandOutcome, State};
