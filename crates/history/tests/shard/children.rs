@@ -12,7 +12,7 @@ use temporalio_protos::temporal::api::command::v1::{
     Command, RequestCancelExternalWorkflowExecutionCommandAttributes, SignalExternalWorkflowExecutionCommandAttributes,
     StartChildWorkflowExecutionCommandAttributes,
 };
-use temporalio_protos::temporal::api::common::v1::WorkflowType;
+use temporalio_protos::temporal::api::common::v1::{Payload, Payloads, WorkflowType};
 use temporalio_protos::temporal::api::enums::v1::{CommandType, EventType as E, ParentClosePolicy};
 use temporalio_protos::temporal::api::history::v1::HistoryEvent;
 use temporalio_protos::temporal::api::history::v1::history_event::Attributes as A;
@@ -306,4 +306,46 @@ pub(crate) async fn begin(client: &Client) {
 
 pub(crate) async fn check_all(client: &Client) {
     check(client).await;
+}
+
+#[test]
+fn a_parent_keeps_the_input_of_a_child_only_until_that_has_started() {
+    const CHILDREN: usize = 10;
+    let read_bytes = |input_bytes: usize| {
+        let world = World::new();
+        let input = Some(Payloads { payloads: vec![Payload { data: vec![7; input_bytes], ..Payload::default() }] });
+        world.live(async |life| {
+            let client = &life.client;
+            let child = |number| {
+                let mut command = start_child(&format!("child-{number}"), ParentClosePolicy::Abandon);
+                let Some(C::StartChildWorkflowExecutionCommandAttributes(child)) = &mut command.attributes else {
+                    unreachable!()
+                };
+                child.input.clone_from(&input);
+                command
+            };
+            client.start("parent").await;
+            client.complete(&client.poll_workflow(QUEUE).await, (0..CHILDREN).map(child).collect()).await.unwrap();
+            // Until no task is left, which the next leader might read.
+            let mut inputs = Vec::new();
+            while let Ok(task) = tokio::time::timeout(Duration::from_secs(1), client.poll_workflow(QUEUE)).await {
+                client.complete(&task, Vec::new()).await.unwrap();
+                if workflow_id(&task) != "parent"
+                    && let Some(A::WorkflowExecutionStartedEventAttributes(started)) =
+                        task.history.unwrap().events.swap_remove(0).attributes
+                {
+                    inputs.push(started.input);
+                }
+            }
+            assert!(inputs == vec![input.clone(); CHILDREN]);
+        });
+        world.live(async |life| {
+            life.store().await;
+            world.counts.scanned_bytes.store(0, Ordering::Relaxed);
+            assert_eq!(life.client.describe("parent").await.unwrap().pending_children.len(), CHILDREN);
+            world.counts.scanned_bytes.load(Ordering::Relaxed)
+        })
+    };
+    let (small, large) = (read_bytes(1), read_bytes(20_000));
+    assert!(small > 0 && large < small + 100, "{large} bytes beside {small}");
 }

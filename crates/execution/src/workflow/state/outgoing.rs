@@ -35,9 +35,20 @@ pub(crate) struct Outgoing {
 /// A child that is not known to have ended.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Child {
+    /// Without its payloads once it has started; see [`Child::started`].
     pub(crate) input: Arc<ChildInitiated>,
     pub(crate) user_metadata: Option<Arc<UserMetadata>>,
     pub(crate) row: Arc<stored::Child>,
+}
+
+impl Child {
+    /// What only its start needs is left to the history: a parent of thousands would weigh megabytes for as long as they run.
+    fn started(&mut self, run_id: &str) {
+        run_id.clone_into(&mut Arc::make_mut(&mut self.row).started_run_id);
+        let input = Arc::make_mut(&mut self.input);
+        (input.input, input.header, input.memo, input.search_attributes) = (None, None, None, None);
+        self.user_metadata = None;
+    }
 }
 
 impl Default for Outgoing {
@@ -86,7 +97,7 @@ pub(crate) fn apply_at_once(state: &mut State, attributes: &Attributes) {
     match attributes {
         A::ChildWorkflowExecutionStartedEventAttributes(a) => {
             let run_id = a.workflow_execution.as_ref().map_or("", |execution| &execution.run_id);
-            update_child(state, a.initiated_event_id, |row| run_id.clone_into(&mut row.started_run_id));
+            update_whole_child(state, a.initiated_event_id, |child| child.started(run_id));
         }
         A::ExternalWorkflowExecutionSignaledEventAttributes(a) => remove_signal(state, a.initiated_event_id),
         A::SignalExternalWorkflowExecutionFailedEventAttributes(a) => remove_signal(state, a.initiated_event_id),
@@ -199,7 +210,9 @@ pub(crate) fn rows_of_event(event_id: i64, attributes: &Attributes, rows: &mut V
 pub(crate) fn rows_at_once(attributes: &Attributes, rows: &mut Vec<RowKey>) {
     use Attributes as A;
     match attributes {
-        A::ChildWorkflowExecutionStartedEventAttributes(a) => rows.push(RowKey::Child(a.initiated_event_id)),
+        A::ChildWorkflowExecutionStartedEventAttributes(a) => {
+            rows.extend([RowKey::Child(a.initiated_event_id), RowKey::ChildInput(a.initiated_event_id)]);
+        }
         A::ExternalWorkflowExecutionSignaledEventAttributes(a) => {
             rows.push(RowKey::SignalExternal(a.initiated_event_id));
         }
@@ -347,10 +360,14 @@ impl State {
 }
 
 fn update_child(state: &mut State, id: i64, update: impl FnOnce(&mut stored::Child)) {
+    update_whole_child(state, id, |child| update(Arc::make_mut(&mut child.row)));
+}
+
+fn update_whole_child(state: &mut State, id: i64, update: impl FnOnce(&mut Child)) {
     change_child(state, id, |state| {
         if let Some(child) = state.outgoing.children.get(&id) {
             let mut child = child.clone();
-            update(Arc::make_mut(&mut child.row));
+            update(&mut child);
             state.outgoing.children.insert_mut(id, child);
         }
     });
