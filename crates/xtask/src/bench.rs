@@ -98,6 +98,8 @@ pub(crate) enum Part {
     Chains,
     /// Resets of many long histories at once, beside other calls.
     Resets,
+    /// Children and actions of schedules with large inputs, beside small workflows.
+    Errands,
     /// Lists and counts with long or costly queries, beside other calls.
     Searches,
     /// Hundreds of costly counts at once, and other calls meanwhile.
@@ -171,6 +173,7 @@ pub(crate) fn bench(parts: &[Part], pairs: u32, binary: Option<PathBuf>) -> Resu
                 | Part::Callers
                 | Part::Chains
                 | Part::Resets
+                | Part::Errands
                 | Part::Fleets
                 | Part::Results
                 | Part::EveryCall
@@ -252,6 +255,7 @@ fn prepare(part: Part, binary: &Path) -> Result<(&'static str, Option<OsString>)
         Part::Pages => ("pages.py", None),
         Part::Chains => ("chains.py", None),
         Part::Resets => ("resets.py", None),
+        Part::Errands => ("errands.py", None),
         Part::Searches => ("searches.py", None),
         Part::Searchers => ("searchers.py", None),
         Part::Payloads => ("payloads.py", None),
