@@ -97,6 +97,8 @@ moments! {
     AnswerGathered,
     /// A large errand found no room, and was made again later.
     ErrandWaitedForRoom,
+    /// A large errand left the last room of the store to others.
+    ErrandLeftRoom,
     /// A large result found no room, and its query was asked once more.
     QueryRepeated,
     /// A node counted its answer until the one that had asked let go of it.

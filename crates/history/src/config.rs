@@ -12,7 +12,7 @@ pub struct Config {
     /// Requests that wait for the loop; more are refused as exhausted.
     pub inputs_max: usize,
     /// Of the node, and not shared out: what large requests may take of all logs together until they are answered. Others
-    /// of their kind wait outside of their shards meanwhile. Large errands that the node sends have twice as much.
+    /// of their kind wait outside of their shards meanwhile. Large errands that the node sends have a third as much.
     pub allowance_bytes: u64,
     /// Of the node, and not shared out: large answers of reads and updates that have not reached their clients yet, and half as much each for tasks and for results of queries. Further callers wait.
     pub answers_bytes_max: usize,

@@ -162,6 +162,8 @@ table! {
         TASKS_IN_LINE: Counter = "perpetuo_shard_tasks_in_line" [];
         /// Times that a request for a reset has had to wait while it, or others before it, were prepared in pieces: for about 128 KiB of history or more, where each run counts for at least 8 KiB.
         RESETS_IN_LINE: Counter = "perpetuo_shard_resets_in_line" [];
+        /// Times that a request of 12 KiB or more from a workflow, a schedule or a batch job to another workflow has had to wait, since its node had 4 MiB of those under way. Each counts once for each copy of a shard.
+        ERRANDS_IN_LINE: Counter = "perpetuo_shard_errands_in_line" [];
         /// Results of queries of 32 KiB or more that were dropped, since others on their way to callers had a quarter of `limits.in-flight-size`. A worker is asked once more.
         QUERIES_REPEATED: Counter = "perpetuo_shard_queries_repeated" [];
     }

@@ -258,7 +258,7 @@ fn configure(options: &mut Options, seed: u64) {
     if seed % 7 == 5 {
         options.consensus.allowance_bytes = 1;
     }
-    // All requests are large, and a node has a few at a time. In some it has one, and one errand.
+    // All requests are large, and a node has a few at a time, or one; and one errand.
     if seed % 7 == 2 {
         options.history.allowance_bytes = if seed % 28 == 23 { 16 } else { 1 << 10 };
     }

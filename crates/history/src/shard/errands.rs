@@ -31,6 +31,7 @@ use tokio::time::Instant;
 use self::large::{LargeErrands, Room};
 use self::refill::Refill;
 use super::count;
+use super::gates::leave_room;
 use super::kinds::Kind;
 use super::leader::{Fault, Leader, Stop};
 use crate::errand::{self, Verdict};
@@ -302,8 +303,8 @@ impl Leader {
         let bytes = request.bytes();
         self.toll.add(bytes);
         self.errands.sent(&lane);
-        let allowance = &self.context.gates.large_errands;
-        match room.map_or_else(|| self.errands.large.ask(allowance, &lane, bytes), Room::Granted) {
+        let (allowance, copies) = (&self.context.gates.large_errands, || self.context.group.copies());
+        match room.map_or_else(|| self.errands.large.ask(allowance, &lane, bytes, copies), Room::Granted) {
             Room::NotNeeded => self.try_once(lane, errand, request, None),
             Room::Granted(room) => self.try_once(lane, errand, request, Some(room)),
             Room::InLine => {}
@@ -365,6 +366,7 @@ impl Leader {
         let namespace = self.context.namespaces.by_id(&namespace_id);
         let namespace = namespace.map(|namespace| namespace.name.clone()).unwrap_or_default();
         let (router, patience) = (self.context.router.clone(), self.context.config.errand_timeout);
+        let store = room.as_ref().map(|_| Arc::clone(&self.context.kv));
         let attempt = async move || {
             let started = Instant::now();
             let deadline = started + patience;
@@ -390,7 +392,12 @@ impl Leader {
             Tried { lane, errand, early, result }
         };
         let gates = Arc::clone(&self.context.gates);
-        self.errands.tries.push(Box::pin(async move { gates.with_place(pin!(attempt())).await }));
+        self.errands.tries.push(Box::pin(async move {
+            if let Some(store) = store {
+                leave_room(&*store).await;
+            }
+            gates.with_place(pin!(attempt())).await
+        }));
     }
 
     pub(super) fn on_errand_tried(&mut self, tried: Tried) -> Result<(), Stop> {

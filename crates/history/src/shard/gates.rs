@@ -8,12 +8,14 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use base::Reached;
 use consensus::{Allowance, Claim, Terms};
 use futures_util::future::BoxFuture;
+use storage::{Kv, ROOM_POLL};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::task::yield_now;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::Config;
 
@@ -24,10 +26,12 @@ const SLOT_MIN: Duration = Duration::from_millis(1);
 const SLOT_MAX: Duration = Duration::from_millis(10);
 /// An errand that takes longer most likely waits for a node that is far or away, and gives its place to one that can be done.
 const PLACE_MAX: Duration = Duration::from_millis(50);
-/// An errand is large when no more than so many of its kind fill their room. That is half of what 64 shards have under way.
-const LARGE_ERRANDS_MAX: u64 = 2048;
+/// An errand is large when so many of its kind make the allowance for requests.
+const LARGE_ERRANDS_MAX: u64 = 1024;
+/// Large errands have one of so many parts of that. A flood of them keeps it full, and each commit of the node waits behind it.
+const LARGE_ERRANDS_PARTS: u64 = 3;
 /// A large errand that takes longer most likely waits for a shard that is away, and counts no more.
-const ERRAND_ROOM_MAX: Duration = Duration::from_secs(1);
+const ERRAND_ROOM_MAX: Duration = Duration::from_millis(500);
 /// After so long a reset goes to the end of the line. Were that short, all of a crowd would end late.
 const RESET_PLACE_MAX: Duration = Duration::from_secs(5);
 /// One reads while another one writes. Who keeps a place for much longer than it may cannot commit.
@@ -100,9 +104,8 @@ impl Gates {
         let threads = Handle::try_current().map_or(1, |runtime| runtime.metrics().num_workers());
         let places = Semaphore::new(config.errand_places.saturating_mul(threads).min(Semaphore::MAX_PERMITS));
         let resets = Allowance::new(RESETS);
-        // Twice what their receiver takes at once, so that it never waits for the next.
-        let bytes_max = config.allowance_bytes.saturating_mul(2);
-        let large_bytes_min = bytes_max / LARGE_ERRANDS_MAX;
+        let [bytes_max, large_bytes_min] =
+            [LARGE_ERRANDS_PARTS, LARGE_ERRANDS_MAX].map(|parts| config.allowance_bytes / parts);
         let large_errands = Allowance::new(Terms { bytes_max, large_bytes_min, lapses_after: ERRAND_ROOM_MAX });
         Self {
             last_slot: Mutex::default(),
@@ -138,12 +141,21 @@ impl Gates {
     }
 }
 
+/// For a large errand that has its room in the allowance: waits while the store is short of room, since rows that had none would stop
+/// their shard until the flush ends. But only while its claim counts, so that others who keep the store short cannot starve it.
+pub(super) async fn leave_room(kv: &dyn Kv) {
+    let until = Instant::now() + ERRAND_ROOM_MAX;
+    while kv.is_short_of_room() && Instant::now() < until {
+        Reached::ErrandLeftRoom.note();
+        sleep(ROOM_POLL).await;
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::pin::pin;
 
     use futures_util::future::join_all;
-    use tokio::time::sleep;
 
     use super::*;
 

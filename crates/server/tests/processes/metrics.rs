@@ -31,7 +31,7 @@ use crate::start_dev::{Server, start};
 
 /// What only a cluster, certificates or trouble can move; `e2e/python/ops/monitoring.py` has those. Archives are in
 /// `e2e/python/archive.py`, stalls in `e2e/python/ops/stalled.py`, cold reads in `crates/storage/tests/suite/disk.rs`,
-/// garbage in `crates/server/tests/disk/small.rs`, lingering and lines in `crates/history/tests/shard` (`linger.rs`, `large_tasks.rs`, `queries.rs`),
+/// garbage in `crates/server/tests/disk/small.rs`, lingering and lines in `crates/history/tests/shard` (`linger.rs`, `large_errands.rs`, `large_tasks.rs`, `queries.rs`),
 /// shortened errors in `crates/frontend/tests/suite/http2.rs`. Resets have a test of their own here.
 const ELSEWHERE: &[&str] = &[
     "archiver_archive_target_latency",
@@ -45,6 +45,7 @@ const ELSEWHERE: &[&str] = &[
     "perpetuo_raft_heartbeat_seconds",
     "perpetuo_raft_log_lag_entries",
     "perpetuo_raft_proposals_pending",
+    "perpetuo_shard_errands_in_line",
     "perpetuo_shard_failover_seconds",
     "perpetuo_shard_lingered_starts",
     "perpetuo_shard_queries_repeated",

@@ -2,6 +2,7 @@
 //! hold gigabytes. So a large one needs room in an allowance of the node, from before it asks for a place until it is answered.
 //!
 //! One that finds none is dropped, and made again when its turn has come. Meanwhile it counts as under way.
+//! Why there is so little room: `docs/rfd/0079-large-errands-give-way.md`.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use super::Lane;
 /// Of a shard.
 #[derive(Default)]
 pub(in crate::shard) struct LargeErrands {
-    /// With their bytes, oldest first.
+    /// With the bytes that they count for, oldest first.
     line: VecDeque<(Lane, usize)>,
     /// Of the first in line. Only one, so that shards take turns.
     claim: Option<Claim>,
@@ -31,17 +32,25 @@ pub(super) enum Room {
 }
 
 impl LargeErrands {
-    pub(super) fn ask(&mut self, allowance: &Arc<Allowance>, lane: &Lane, bytes: usize) -> Room {
+    /// It counts for each copy, as it will at its receiver, whose shard most likely has as many as this one.
+    pub(super) fn ask(
+        &mut self,
+        allowance: &Arc<Allowance>,
+        lane: &Lane,
+        bytes: usize,
+        copies: impl FnOnce() -> usize,
+    ) -> Room {
         if (bytes as u64) < allowance.large_bytes_min() {
             return Room::NotNeeded;
         }
-        self.line.push_back((lane.clone(), bytes));
+        self.line.push_back((lane.clone(), bytes * copies().max(1)));
         if self.line.len() == 1
             && let Some((_, claim)) = self.next(allowance)
         {
             return Room::Granted(claim);
         }
         Reached::ErrandWaitedForRoom.note();
+        metrics::ERRANDS_IN_LINE.add([], 1);
         Room::InLine
     }
 
