@@ -7,15 +7,17 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use api::internal::history_request::Request;
+use prost::Message as _;
 use temporalio_protos::temporal::api::command::v1::command::Attributes as C;
 use temporalio_protos::temporal::api::command::v1::{
     Command, RequestCancelExternalWorkflowExecutionCommandAttributes, SignalExternalWorkflowExecutionCommandAttributes,
     StartChildWorkflowExecutionCommandAttributes,
 };
-use temporalio_protos::temporal::api::common::v1::{Payload, Payloads, WorkflowType};
+use temporalio_protos::temporal::api::common::v1::{Header, Memo, Payload, Payloads, SearchAttributes, WorkflowType};
 use temporalio_protos::temporal::api::enums::v1::{CommandType, EventType as E, ParentClosePolicy};
 use temporalio_protos::temporal::api::history::v1::HistoryEvent;
 use temporalio_protos::temporal::api::history::v1::history_event::Attributes as A;
+use temporalio_protos::temporal::api::sdk::v1::UserMetadata;
 use temporalio_protos::temporal::api::workflowservice::v1 as wf;
 
 use crate::client::{Client, QUEUE, complete_workflow, execution, types};
@@ -308,36 +310,53 @@ pub(crate) async fn check_all(client: &Client) {
     check(client).await;
 }
 
+/// A list of one word, as a search attribute can be.
+fn json_of(letters: usize) -> Vec<u8> {
+    format!("{:?}", ["x".repeat(letters)]).into_bytes()
+}
+
+/// With all the payloads that a child can have, each of about so many bytes.
+fn laden_child(workflow_id: &str, bytes: usize) -> Command {
+    let metadata = [("encoding".to_owned(), b"json/plain".to_vec())].into();
+    let payload = Payload { metadata, data: json_of(bytes), ..Payload::default() };
+    let named = |name: &str| [(name.to_owned(), payload.clone())].into();
+    let mut command = start_child(workflow_id, ParentClosePolicy::Abandon);
+    let Some(C::StartChildWorkflowExecutionCommandAttributes(child)) = &mut command.attributes else { unreachable!() };
+    child.input = Some(Payloads { payloads: vec![payload.clone()] });
+    child.header = Some(Header { fields: named("trace") });
+    child.memo = Some(Memo { fields: named("note") });
+    child.search_attributes = Some(SearchAttributes { indexed_fields: named("TemporalChangeVersion") });
+    command.user_metadata = Some(UserMetadata { summary: None, details: Some(payload) });
+    command
+}
+
+/// Of the payloads of [`laden_child`], how many this event has.
+fn payloads_in(event: &HistoryEvent, bytes: usize) -> usize {
+    let data = json_of(bytes);
+    event.encode_to_vec().windows(data.len()).filter(|window| *window == data).count()
+}
+
 #[test]
-fn a_parent_keeps_the_input_of_a_child_only_until_that_has_started() {
+fn a_parent_keeps_the_payloads_of_a_child_only_until_that_has_started() {
     const CHILDREN: usize = 10;
-    let read_bytes = |input_bytes: usize| {
+    let read_bytes = |bytes: usize| {
         let world = World::new();
-        let input = Some(Payloads { payloads: vec![Payload { data: vec![7; input_bytes], ..Payload::default() }] });
         world.live(async |life| {
             let client = &life.client;
-            let child = |number| {
-                let mut command = start_child(&format!("child-{number}"), ParentClosePolicy::Abandon);
-                let Some(C::StartChildWorkflowExecutionCommandAttributes(child)) = &mut command.attributes else {
-                    unreachable!()
-                };
-                child.input.clone_from(&input);
-                command
-            };
             client.start("parent").await;
-            client.complete(&client.poll_workflow(QUEUE).await, (0..CHILDREN).map(child).collect()).await.unwrap();
+            let children = (0..CHILDREN).map(|number| laden_child(&format!("child-{number}"), bytes)).collect();
+            client.complete(&client.poll_workflow(QUEUE).await, children).await.unwrap();
             // Until no task is left, which the next leader might read.
-            let mut inputs = Vec::new();
             while let Ok(task) = tokio::time::timeout(Duration::from_secs(1), client.poll_workflow(QUEUE)).await {
                 client.complete(&task, Vec::new()).await.unwrap();
-                if workflow_id(&task) != "parent"
-                    && let Some(A::WorkflowExecutionStartedEventAttributes(started)) =
-                        task.history.unwrap().events.swap_remove(0).attributes
-                {
-                    inputs.push(started.input);
-                }
             }
-            assert!(inputs == vec![input.clone(); CHILDREN]);
+            for number in 0..CHILDREN {
+                assert_eq!(payloads_in(&client.events_of_run(&format!("child-{number}"), "").await[0], bytes), 5);
+            }
+            let events = client.events_of_run("parent", "").await;
+            let starts = events.iter().filter(|event| event.event_type() == E::ChildWorkflowExecutionStarted);
+            let headers: Vec<_> = starts.map(|event| payloads_in(event, bytes)).collect();
+            assert_eq!(headers, [1; CHILDREN], "the event that tells of the start has its header");
         });
         world.live(async |life| {
             life.store().await;
@@ -346,6 +365,6 @@ fn a_parent_keeps_the_input_of_a_child_only_until_that_has_started() {
             world.counts.scanned_bytes.load(Ordering::Relaxed)
         })
     };
-    let (small, large) = (read_bytes(1), read_bytes(20_000));
+    let (small, large) = (read_bytes(1), read_bytes(1000));
     assert!(small > 0 && large < small + 100, "{large} bytes beside {small}");
 }

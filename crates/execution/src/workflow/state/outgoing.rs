@@ -35,7 +35,7 @@ pub(crate) struct Outgoing {
 /// A child that is not known to have ended.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Child {
-    /// Without its payloads once it has started; see [`Child::started`].
+    /// Only who it is and its policy, once it has started; see [`Child::started`].
     pub(crate) input: Arc<ChildInitiated>,
     pub(crate) user_metadata: Option<Arc<UserMetadata>>,
     pub(crate) row: Arc<stored::Child>,
@@ -45,8 +45,15 @@ impl Child {
     /// What only its start needs is left to the history: a parent of thousands would weigh megabytes for as long as they run.
     fn started(&mut self, run_id: &str) {
         run_id.clone_into(&mut Arc::make_mut(&mut self.row).started_run_id);
-        let input = Arc::make_mut(&mut self.input);
-        (input.input, input.header, input.memo, input.search_attributes) = (None, None, None, None);
+        let asked = &self.input;
+        self.input = Arc::new(ChildInitiated {
+            namespace: asked.namespace.clone(),
+            namespace_id: asked.namespace_id.clone(),
+            workflow_id: asked.workflow_id.clone(),
+            workflow_type: asked.workflow_type.clone(),
+            parent_close_policy: asked.parent_close_policy,
+            ..ChildInitiated::default()
+        });
         self.user_metadata = None;
     }
 }
