@@ -148,6 +148,13 @@ impl Claim {
         *self.is_granted.borrow()
     }
 
+    /// Whether it is granted, and has not lapsed.
+    #[must_use]
+    pub fn counts(&self) -> bool {
+        let since = self.of.lock().granted.get(&self.number).map(|(_, since)| *since);
+        since.is_some_and(|since| since.elapsed() < self.of.terms.lapses_after)
+    }
+
     /// What it was granted for has turned out to have so many.
     pub fn correct(&self, bytes: usize) {
         let mut claims = self.of.lock();
@@ -201,12 +208,15 @@ mod tests {
         drop((given_up, huge));
         decided.await;
         assert_eq!([&next, &last].map(Claim::is_granted), [true, false]);
+        assert_eq!([&next, &last].map(Claim::counts), [true, false]);
         last.decided().await;
+        assert_eq!([&next, &last].map(Claim::counts), [false, true]);
         assert_eq!((last.is_granted(), began.elapsed()), (true, LAPSES_AFTER));
         drop((first, next));
         assert!(!allowance.claim(4, || 1).unwrap().is_granted(), "nothing is given back twice");
         assert!(allowance.is_short());
         tokio::time::sleep(LAPSES_AFTER).await;
+        assert!(!last.counts(), "although nobody has taken it out");
         assert!(!allowance.is_short(), "although nobody has waited for that");
     }
 

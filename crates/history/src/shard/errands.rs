@@ -366,7 +366,7 @@ impl Leader {
         let namespace = self.context.namespaces.by_id(&namespace_id);
         let namespace = namespace.map(|namespace| namespace.name.clone()).unwrap_or_default();
         let (router, patience) = (self.context.router.clone(), self.context.config.errand_timeout);
-        let store = room.as_ref().map(|_| Arc::clone(&self.context.kv));
+        let room = room.map(|claim| (claim, Arc::clone(&self.context.kv)));
         let attempt = async move || {
             let started = Instant::now();
             let deadline = started + patience;
@@ -384,7 +384,6 @@ impl Leader {
                 }
             };
             let answer = tokio::time::timeout_at(deadline, answer).await;
-            drop(room);
             let labels = [count::errand_name(errand), count::TRANSFER];
             metrics::TASK_LATENCY_PROCESSING.record(labels, started.elapsed());
             let answer = answer.ok().filter(|_| !Mishap::AnswerLost.strikes());
@@ -393,8 +392,8 @@ impl Leader {
         };
         let gates = Arc::clone(&self.context.gates);
         self.errands.tries.push(Box::pin(async move {
-            if let Some(store) = store {
-                leave_room(&*store).await;
+            if let Some((claim, store)) = &room {
+                leave_room(claim, &**store).await;
             }
             gates.with_place(pin!(attempt())).await
         }));

@@ -143,9 +143,8 @@ impl Gates {
 
 /// For a large errand that has its room in the allowance: waits while the store is short of room, since rows that had none would stop
 /// their shard until the flush ends. But only while its claim counts, so that others who keep the store short cannot starve it.
-pub(super) async fn leave_room(kv: &dyn Kv) {
-    let until = Instant::now() + ERRAND_ROOM_MAX;
-    while kv.is_short_of_room() && Instant::now() < until {
+pub(super) async fn leave_room(claim: &Claim, kv: &dyn Kv) {
+    while kv.is_short_of_room() && claim.counts() {
         Reached::ErrandLeftRoom.note();
         sleep(ROOM_POLL).await;
     }
