@@ -69,3 +69,25 @@ impl LargeErrands {
         None
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use consensus::Terms;
+
+    use super::*;
+    use crate::run::WorkflowKey;
+
+    #[tokio::test(start_paused = true)]
+    async fn one_counts_for_each_copy_but_is_large_by_itself() {
+        let at_once = |bytes, copies| {
+            let terms = Terms { bytes_max: 600, large_bytes_min: 100, lapses_after: Duration::from_secs(1) };
+            let (allowance, mut errands) = (Allowance::new(terms), LargeErrands::default());
+            let lane = |event_id| Lane { run: WorkflowKey::new("ns", "w").run("r"), event_id };
+            let rooms: Vec<_> = (0..10).map(|id| errands.ask(&allowance, &lane(id), bytes, || copies)).collect();
+            rooms.iter().filter(|room| !matches!(room, Room::InLine)).count()
+        };
+        assert_eq!([at_once(100, 1), at_once(100, 3), at_once(99, 3)], [6, 2, 10]);
+    }
+}
