@@ -29,24 +29,29 @@ from processes import cpu_seconds, peak_bytes, settle
 from servers import Cluster
 from turns import command_line, take_turns, tell
 
-SENT = {"workflow_type": {"name": "sent"}, "task_queue": {"name": "nobody"}}
 PATIENCE_SECONDS = 300
 OTHERS = ["--rate", "200", "-c", "500", "--verify-max", "0", "--warmup", "0s", "--duration", f"{PATIENCE_SECONDS}s"]
 LOOK_SECONDS = 0.1
 TOLD = ("p50 of others, ms", "p99 of others, ms", "seconds", "server CPU, s", "MB at most")
 
 
-async def backfill(fleet: Fleet, starts: int, more: dict, number: int) -> None:
-    action = {"start_workflow": {"workflow_id": f"of-{number}", **SENT, **more}}
+def sent(workflow_id: str, input_bytes: int) -> dict:
+    """Each has an input of its own: equal ones that lie side by side are compressed to next to nothing."""
+    more = {"input": {"payloads": [{"data": os.urandom(input_bytes)}]}} if input_bytes else {}
+    return {"workflow_id": workflow_id, "workflow_type": {"name": "sent"}, "task_queue": {"name": "nobody"}, **more}
+
+
+async def backfill(fleet: Fleet, starts: int, input_bytes: int, number: int) -> None:
+    action = {"start_workflow": sent(f"of-{number}", input_bytes)}
     schedule = {"spec": {"interval": [{"interval": {"seconds": 60}}]}, "action": action, "state": {"paused": True}}
     times = {"start_time": {"seconds": 60}, "end_time": {"seconds": 60 * starts}, "overlap_policy": "SCHEDULE_OVERLAP_POLICY_ALLOW_ALL"}
     which = {"namespace": "default", "schedule_id": str(number), "request_id": str(number)}
     await fleet.service.create_schedule(wf.CreateScheduleRequest(**which, schedule=schedule, initial_patch={"backfill_request": [times]}))
 
 
-async def beget(fleet: Fleet, starts: int, more: dict, number: int) -> None:
+async def beget(fleet: Fleet, starts: int, input_bytes: int, number: int) -> None:
     def child(place: int) -> dict:
-        attributes = {"workflow_id": f"of-{number}-{place}", **SENT, **more}
+        attributes = sent(f"of-{number}-{place}", input_bytes)
         return {"command_type": "COMMAND_TYPE_START_CHILD_WORKFLOW_EXECUTION", "start_child_workflow_execution_command_attributes": attributes}
 
     await fleet.complete(*map(child, range(starts)))
@@ -63,12 +68,11 @@ async def measure(binary: str, server: Node | Cluster, row: str, has_input: bool
     if ask is beget:
         # Their first tasks are before all others in the queue.
         await for_all(FEW, fleet.start, senders)
-    more = {"input": {"payloads": [{"data": os.urandom(input_bytes)}]}} if has_input else {}
     count = wf.CountWorkflowExecutionsRequest(namespace="default", query="WorkflowType = 'sent'")
     with subprocess.Popen(bench_command(binary, server, OTHERS), stdout=subprocess.PIPE) as others:
         try:
             cpu, begun = cpu_seconds(pids), time.monotonic()
-            await for_all(FEW, partial(ask, fleet, starts, more), senders)
+            await for_all(FEW, partial(ask, fleet, starts, input_bytes if has_input else 0), senders)
             while (await fleet.service.count_workflow_executions(count)).count < senders * starts:
                 assert others.poll() is None, "the load has ended before the starts"
                 await asyncio.sleep(LOOK_SECONDS)
