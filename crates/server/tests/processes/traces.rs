@@ -23,6 +23,9 @@ use tonic::{Code, Request, Response, Status};
 use crate::process::{Process, free_port};
 use crate::trio::Trio;
 
+/// The step that the caller says its request is a part of. Those of nodes have ids by chance.
+const CALLER: u64 = 0xaa;
+
 struct Collector(mpsc::Sender<ExportTraceServiceRequest>);
 
 #[tonic::async_trait]
@@ -101,7 +104,8 @@ async fn start(address: &str, step: Option<u64>, number: u128) {
 fn is_whole(trace: &Trace) -> bool {
     let parts = |id: &Vec<u8>| trace.iter().filter(|(_, step)| step.parent == *id).collect::<Vec<_>>();
     // Tries that failed are among them.
-    let is_whole = |(_, step): &(&Vec<u8>, &Step)| step.parent.ends_with(&[0xaa]) && step.notes.contains_key("shard");
+    let is_whole =
+        |(_, step): &(&Vec<u8>, &Step)| step.parent == CALLER.to_be_bytes() && step.notes.contains_key("shard");
     let Some((root, request)) = trace.iter().find(is_whole) else { return false };
     assert_eq!(request.name, "temporal.api.workflowservice.v1.WorkflowService/StartWorkflowExecution");
     assert!(request.node == "node-1" && request.notes["temporalWorkflowID"].starts_with('w'), "{request:?}");
@@ -150,7 +154,7 @@ async fn a_request_is_traced_over_the_hop_to_the_commit() {
     let mut trio = Trio::start(&[&traced[..], &["--telemetry.slow-call", "0ms"]].concat());
     let mut traces = BTreeMap::new();
     for number in 1.. {
-        start(&trio.grpc[0], Some(0xaa), number).await;
+        start(&trio.grpc[0], Some(CALLER), number).await;
         // Its shard may be led by node 1, and then the next one counts.
         while let Ok(Some(request)) = tokio::time::timeout(Duration::from_secs(1), received.recv()).await {
             take(request, &mut traces);
