@@ -7,7 +7,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use api::internal::history_request::Request;
-use prost::Message as _;
 use temporalio_protos::temporal::api::command::v1::command::Attributes as C;
 use temporalio_protos::temporal::api::command::v1::{
     Command, RequestCancelExternalWorkflowExecutionCommandAttributes, SignalExternalWorkflowExecutionCommandAttributes,
@@ -310,30 +309,43 @@ pub(crate) async fn check_all(client: &Client) {
     check(client).await;
 }
 
-/// A list of one word, as a search attribute can be.
-fn json_of(letters: usize) -> Vec<u8> {
-    format!("{:?}", ["x".repeat(letters)]).into_bytes()
-}
-
-/// With all the payloads that a child can have, each of about so many bytes.
-fn laden_child(workflow_id: &str, bytes: usize) -> Command {
-    let metadata = [("encoding".to_owned(), b"json/plain".to_vec())].into();
-    let payload = Payload { metadata, data: json_of(bytes), ..Payload::default() };
-    let named = |name: &str| [(name.to_owned(), payload.clone())].into();
-    let mut command = start_child(workflow_id, ParentClosePolicy::Abandon);
+/// With all the payloads that a child can have. The input has twenty times the bytes, and can make its start a large errand.
+fn laden_child(number: usize, bytes: usize) -> Command {
+    // A list of one word, as a search attribute can be.
+    let payload = |letter: &str, letters| Payload {
+        metadata: [("encoding".to_owned(), b"json/plain".to_vec())].into(),
+        data: format!("{:?}", [letter.repeat(letters)]).into_bytes(),
+        ..Payload::default()
+    };
+    let named = |name: &str| [(name.to_owned(), payload(&name[..1], bytes))].into();
+    let mut command = start_child(&format!("child-{number}"), ParentClosePolicy::Abandon);
     let Some(C::StartChildWorkflowExecutionCommandAttributes(child)) = &mut command.attributes else { unreachable!() };
-    child.input = Some(Payloads { payloads: vec![payload.clone()] });
+    child.input = Some(Payloads { payloads: vec![payload("i", 20 * bytes)] });
     child.header = Some(Header { fields: named("trace") });
     child.memo = Some(Memo { fields: named("note") });
     child.search_attributes = Some(SearchAttributes { indexed_fields: named("TemporalChangeVersion") });
-    command.user_metadata = Some(UserMetadata { summary: None, details: Some(payload) });
+    command.user_metadata = Some(UserMetadata { summary: None, details: Some(payload("d", bytes)) });
     command
 }
 
-/// Of the payloads of [`laden_child`], how many this event has.
-fn payloads_in(event: &HistoryEvent, bytes: usize) -> usize {
-    let data = json_of(bytes);
-    event.encode_to_vec().windows(data.len()).filter(|window| *window == data).count()
+/// The child has all of them, and the event that tells its parent of the start has the header.
+async fn check_payloads(client: &Client, command: Command) {
+    let Some(C::StartChildWorkflowExecutionCommandAttributes(asked)) = command.attributes else { unreachable!() };
+    let first = client.events_of_run(&asked.workflow_id, "").await.swap_remove(0);
+    let Some(A::WorkflowExecutionStartedEventAttributes(got)) = first.attributes else { unreachable!() };
+    assert!(got.input == asked.input);
+    assert_eq!((&got.header, &got.memo), (&asked.header, &asked.memo));
+    assert_eq!(first.user_metadata, command.user_metadata);
+    // The server notes its type beside each.
+    let values = |all: Option<SearchAttributes>| all.unwrap().indexed_fields.into_values().map(|value| value.data);
+    assert!(values(got.search_attributes).eq(values(asked.search_attributes)));
+    let told = client.events_of_run("parent", "").await.into_iter().find_map(|event| match event.attributes? {
+        A::ChildWorkflowExecutionStartedEventAttributes(told) => {
+            (told.workflow_execution?.workflow_id == asked.workflow_id).then_some(told.header)
+        }
+        _ => None,
+    });
+    assert_eq!(told, Some(asked.header));
 }
 
 #[test]
@@ -344,19 +356,15 @@ fn a_parent_keeps_the_payloads_of_a_child_only_until_that_has_started() {
         world.live(async |life| {
             let client = &life.client;
             client.start("parent").await;
-            let children = (0..CHILDREN).map(|number| laden_child(&format!("child-{number}"), bytes)).collect();
-            client.complete(&client.poll_workflow(QUEUE).await, children).await.unwrap();
+            let children: Vec<_> = (0..CHILDREN).map(|number| laden_child(number, bytes)).collect();
+            client.complete(&client.poll_workflow(QUEUE).await, children.clone()).await.unwrap();
             // Until no task is left, which the next leader might read.
             while let Ok(task) = tokio::time::timeout(Duration::from_secs(1), client.poll_workflow(QUEUE)).await {
                 client.complete(&task, Vec::new()).await.unwrap();
             }
-            for number in 0..CHILDREN {
-                assert_eq!(payloads_in(&client.events_of_run(&format!("child-{number}"), "").await[0], bytes), 5);
+            for child in children {
+                check_payloads(client, child).await;
             }
-            let events = client.events_of_run("parent", "").await;
-            let starts = events.iter().filter(|event| event.event_type() == E::ChildWorkflowExecutionStarted);
-            let headers: Vec<_> = starts.map(|event| payloads_in(event, bytes)).collect();
-            assert_eq!(headers, [1; CHILDREN], "the event that tells of the start has its header");
         });
         world.live(async |life| {
             life.store().await;
