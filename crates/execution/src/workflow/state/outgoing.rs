@@ -18,7 +18,11 @@ use temporalio_protos::temporal::api::sdk::v1::UserMetadata;
 
 use crate::stored;
 use crate::workflow::state::reset::RESETTER_IDENTITY;
+use crate::workflow::state::rows::wrapped;
 use crate::workflow::state::{Errand, RowKey, State, errand};
+
+/// The attributes or the event, in the messages of these rows.
+const MAIN_FIELD: u32 = 100;
 
 /// See the module. All by the id of the initiating event.
 #[derive(Clone, PartialEq, Debug)]
@@ -260,17 +264,14 @@ impl Outgoing {
             RowKey::Child(id) => self.children.get(id)?.row.encode_to_vec(),
             RowKey::ChildInput(id) => {
                 let child = self.children.get(id)?;
-                let attributes = Some((*child.input).clone());
+                let mut row = wrapped(MAIN_FIELD, &*child.input);
                 let user_metadata = child.user_metadata.as_deref().cloned();
-                stored::ChildInput { attributes, user_metadata }.encode_to_vec()
+                stored::ChildInput { attributes: None, user_metadata }.encode_raw(&mut row);
+                row
             }
-            RowKey::SignalExternal(id) => {
-                stored::SignalExternal { attributes: Some((**self.signals.get(id)?).clone()) }.encode_to_vec()
-            }
-            RowKey::CancelExternal(id) => {
-                stored::CancelExternal { attributes: Some((**self.cancels.get(id)?).clone()) }.encode_to_vec()
-            }
-            RowKey::Report => stored::Report { event: Some((**self.report.as_ref()?).clone()) }.encode_to_vec(),
+            RowKey::SignalExternal(id) => wrapped(MAIN_FIELD, &**self.signals.get(id)?),
+            RowKey::CancelExternal(id) => wrapped(MAIN_FIELD, &**self.cancels.get(id)?),
+            RowKey::Report => wrapped(MAIN_FIELD, &**self.report.as_ref()?),
             _ => return None,
         };
         Some(bytes)

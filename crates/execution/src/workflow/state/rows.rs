@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use prost::encoding::{WireType, encode_key, key_len};
 use prost::{DecodeError, Message};
 use temporalio_protos::temporal::api::enums::v1::WorkflowExecutionStatus;
 use temporalio_protos::temporal::api::history::v1::history_event::Attributes;
@@ -196,18 +197,18 @@ impl State {
         let bytes = match key {
             RowKey::Core => self.core.encode_to_vec(),
             RowKey::Start => self.run.encode_to_vec(),
-            RowKey::Memo => wrapped(&**self.memo.as_ref()?),
-            RowKey::SearchAttributes => wrapped(&**self.search_attributes.as_ref()?),
+            RowKey::Memo => wrapped(1, &**self.memo.as_ref()?),
+            RowKey::SearchAttributes => wrapped(1, &**self.search_attributes.as_ref()?),
             RowKey::ResetPoints => {
                 if self.reset_points.points.is_empty() {
                     return None;
                 }
-                wrapped(&*self.reset_points)
+                wrapped(1, &*self.reset_points)
             }
             RowKey::Activity(id) => self.activities.get(id)?.row.encode_to_vec(),
-            RowKey::ActivityInput(id) => wrapped(&*self.activities.get(id)?.input),
+            RowKey::ActivityInput(id) => wrapped(1, &*self.activities.get(id)?.input),
             RowKey::Timer(id) => self.timers.get(id)?.encode_to_vec(),
-            RowKey::Buffered(sequence) => wrapped(&**self.buffered.get(sequence)?),
+            RowKey::Buffered(sequence) => wrapped(1, &**self.buffered.get(sequence)?),
             RowKey::SignalRequest(id) => {
                 self.signal_requests.contains(id.as_str()).then_some(())?;
                 stored::SignalRequest { seen: true }.encode_to_vec()
@@ -285,12 +286,11 @@ impl State {
     }
 }
 
-/// A row message whose only field, number 1, is `value`; without copying the value.
-fn wrapped(value: &impl Message) -> Vec<u8> {
-    const FIELD_1_MESSAGE: u8 = 1 << 3 | 2;
+/// A row message with `value` in that field; without copying the value.
+pub(super) fn wrapped(field: u32, value: &impl Message) -> Vec<u8> {
     let bytes = value.encoded_len();
-    let mut row = Vec::with_capacity(1 + prost::length_delimiter_len(bytes) + bytes);
-    row.push(FIELD_1_MESSAGE);
+    let mut row = Vec::with_capacity(key_len(field) + prost::length_delimiter_len(bytes) + bytes);
+    encode_key(field, WireType::LengthDelimited, &mut row);
     value.encode_length_delimited(&mut row).expect("a vector grows");
     row
 }
