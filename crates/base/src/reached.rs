@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 /// One bit for each of [`Reached::ALL`], for the whole process.
 static REACHED: AtomicU64 = AtomicU64::new(0);
+const _: () = assert!(Reached::ALL.len() <= u64::BITS as usize);
 
 macro_rules! moments {
     ($($(#[doc = $about:literal])+ $name:ident,)+) => {
@@ -67,6 +68,10 @@ moments! {
     ReceiptLookedUp,
     /// A row of a run was looked up because its core names it.
     InventoryFollowed,
+    /// A row of a run was made whole with a part of its history.
+    ExcerptRead,
+    /// Such a row was stored whole, since little else of its batch was wanted.
+    RemnantStored,
     /// A wake-up that had come too early waited for a proposal to go with.
     WakeUpPutOff,
     /// What one run wanted of another one was asked for again, though it was done.

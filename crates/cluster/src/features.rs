@@ -36,10 +36,12 @@ pub enum Feature {
     RetentionLane,
     /// A query waits for a worker without its history, if that is large. Matching fetches it.
     LateQueryPages,
+    /// Rows of the state leave large inputs and results to the history.
+    Excerpts,
 }
 
 impl Feature {
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::Gossip,
         Self::Schedules,
         Self::BatchJobs,
@@ -48,6 +50,7 @@ impl Feature {
         Self::PackedLog,
         Self::RetentionLane,
         Self::LateQueryPages,
+        Self::Excerpts,
     ];
 
     #[must_use]
@@ -61,6 +64,7 @@ impl Feature {
             Self::PackedLog => "packed-log",
             Self::RetentionLane => "retention-lane",
             Self::LateQueryPages => "late-query-pages",
+            Self::Excerpts => "excerpts",
         }
     }
 }

@@ -42,6 +42,8 @@ pub struct Config {
     pub load_first_rows: usize,
     /// From so many events on the core row of a run names its other rows.
     pub inventory_events_min: i64,
+    /// From so many bytes on what a row of the state has of an event is stored only with that.
+    pub excerpt_bytes_min: usize,
     /// How far ahead wake-ups are read into memory.
     pub timer_window: Duration,
     /// Of the node: timers in memory, and as many ends of retention times; the window shrinks when there are more.
@@ -126,6 +128,8 @@ impl Default for Config {
             load_first_rows: 16,
             // It makes each step larger, and shorter runs are seldom in many files.
             inventory_events_min: 100,
+            // It costs a load one more block. From about here on that is made up for by what is not written.
+            excerpt_bytes_min: 4 << 10,
             timer_window: Duration::from_secs(60),
             timers_max: 400_000,
             timers_per_turn_max: 128,

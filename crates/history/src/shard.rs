@@ -23,6 +23,7 @@ mod dispatch;
 mod draft;
 mod errands;
 mod events;
+mod excerpts;
 mod flood;
 mod fused;
 mod gates;

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! CURRENT   ns, workflow id                    -> CurrentRun
-//! STATE     ns, workflow id, run id, row key   -> a row of execution::workflow::State
+//! STATE     ns, workflow id, run id, row key   -> a row of execution::workflow::State, or an excerpt
 //! HISTORY   ns, workflow id, run id, event id  -> encoded History (the events of one decision)
 //! TIMER     fire time, ns, workflow id, run id -> empty
 //! PENDING   ns, workflow id, run id            -> empty
@@ -22,6 +22,7 @@
 pub(crate) mod cells;
 pub(crate) mod current;
 pub(crate) mod event;
+pub(crate) mod excerpt;
 pub(crate) mod expired;
 pub(crate) mod key;
 pub(crate) mod pending;

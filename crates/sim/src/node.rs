@@ -230,6 +230,7 @@ fn configure(options: &mut Options, seed: u64) {
     // So few that runs with some signals are read without most of their ids. Not by chance, which would change the cases that are kept.
     options.history.load_first_rows = 3 + (seed % 5) as usize;
     options.history.inventory_events_min = [0, 8, 100][(seed / 2 % 3) as usize];
+    options.history.excerpt_bytes_min = [32, 32, options.history.excerpt_bytes_min][(seed / 5 % 3) as usize];
     options.history.glance_bytes = [0, 16 << 10, 1 << 30][(seed / 7 % 3) as usize];
     options.history.fused_dispatch = rng.random_bool(0.7);
     // Slow, and in many pieces, so that it is interrupted.

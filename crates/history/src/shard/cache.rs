@@ -78,6 +78,8 @@ pub(super) struct Entry {
     weights: BTreeMap<RowKey, usize>,
     /// Their sum.
     rows_bytes: usize,
+    /// Excerpts that the next step stores whole.
+    pub(super) remnants: Box<[RowKey]>,
     pub(super) wake_ups: WakeUps,
     pub(super) pending: PendingRow,
     pub(super) is_quarantined: bool,
@@ -96,6 +98,7 @@ impl Entry {
             recent_bytes: 0,
             weights: BTreeMap::new(),
             rows_bytes: 0,
+            remnants: Box::default(),
             wake_ups: WakeUps::default(),
             pending: PendingRow::default(),
             is_quarantined: false,

@@ -9,7 +9,9 @@ use execution::workflow::{Change, Command, Decision, NewRun, Reply, RowKey, Stat
 use execution::{Limits, Rejection};
 use temporalio_protos::temporal::api::history::v1::HistoryEvent;
 
+use super::cache::EventBatch;
 use crate::run::RunKey;
+use crate::wire;
 
 /// Why a command had no effect.
 pub(super) enum StepError {
@@ -60,6 +62,12 @@ impl Draft {
             Change::Event(event) => Some(&**event),
             _ => None,
         })
+    }
+
+    /// The same as one value, for that proposal. None without any.
+    pub(super) fn batch(&self, seq: u64) -> Option<EventBatch> {
+        let first = self.events().next()?.event_id;
+        Some(EventBatch { first, next: self.state.next_event_id(), bytes: wire::encode_history(self.events()), seq })
     }
 
     /// Whether anything has to be replicated.

@@ -11,6 +11,7 @@ use storage::{Depth, Scan};
 
 use super::cache::{Entry, PendingRow};
 use super::draft::{Draft, StepError};
+use super::excerpts;
 use super::leader::{Fault, Leader};
 use super::record::is_pending;
 use super::wake::WakeUps;
@@ -63,7 +64,11 @@ impl Leader {
         if decoded.is_empty() {
             return Ok(None);
         }
-        self.toll.add(decoded.iter().map(|(_, value)| value.len()).sum());
+        let mut bytes = decoded.iter().map(|(_, value)| value.len()).sum();
+        let remnants = excerpts::make_whole(run, decoded.iter_mut().map(|(row, value)| (&*row, value)), |key| {
+            Ok(self.context.kv.get(&key)?.inspect(|batch| bytes += batch.len()))
+        })?;
+        self.toll.add(bytes);
         if Planted::ForgetRequests.is_on() {
             decoded.retain(|(row, _)| !matches!(row, RowKey::SignalRequest(_)));
         }
@@ -75,6 +80,7 @@ impl Leader {
         entry.pending = PendingRow { exists: is_pending(&state), may_list: true, wants_list: false };
         entry.wake_ups = WakeUps::of_read_run(self.wake_up_of(&state));
         entry.state = Some(Arc::new(state));
+        entry.remnants = remnants.into();
         for (row, value) in decoded {
             entry.weigh(row, Some(&value));
         }

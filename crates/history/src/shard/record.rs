@@ -1,11 +1,12 @@
 //! From a decision to the rows that replicate it.
 
 use std::cell::LazyCell;
+use std::mem;
 
-use base::Planted;
+use base::{Planted, Reached};
 use bytes::Bytes;
 use cluster::Feature;
-use execution::workflow::{Change, RowKey, State};
+use execution::workflow::{RowKey, State};
 
 use super::cache::{Entry, EventBatch, PendingRow};
 use super::count;
@@ -16,8 +17,7 @@ use super::readers::Come;
 use super::update;
 use crate::heat;
 use crate::run::RunKey;
-use crate::table::{current, event, expired, pending, state, visible};
-use crate::wire;
+use crate::table::{current, event, excerpt, expired, pending, state, visible};
 
 impl Leader {
     /// Makes the draft the state of its run, and puts what changed into the batch.
@@ -40,7 +40,7 @@ impl Leader {
     }
 
     fn record_run(&mut self, draft: Draft) {
-        let is_durable = draft.is_durable();
+        let (is_durable, batch) = (draft.is_durable(), draft.batch(self.next_seq));
         let Draft { run, state, changes, rows, tasks, .. } = draft;
         let news = self.update_news(&run, &state, &changes);
         let namespace = LazyCell::new(|| self.context.namespaces.by_id(run.workflow.namespace_id.as_str()));
@@ -63,7 +63,7 @@ impl Leader {
                 let ended = before.tasks_ended_by(&state, &rows);
                 self.building.after.withdrawn.extend(ended.into_iter().map(|task| (run.clone(), task)));
             }
-            self.record_rows(&run, &state, rows);
+            self.record_rows(&run, &state, rows, batch.as_ref());
             if was_open && state.delete_after().is_some() {
                 self.cache.note_cold(&run);
             }
@@ -71,7 +71,9 @@ impl Leader {
                 self.building.put(visible::key(&run), state.list_row());
             }
         }
-        self.record_events(&run, &state, &changes);
+        if let Some(batch) = batch {
+            self.record_events(&run, &state, batch);
+        }
         self.building.after.tasks.extend(tasks.into_iter().map(|task| (run.clone(), task)));
         self.cache.update(&run, |entry| entry.state = Some(state));
         if is_durable {
@@ -82,18 +84,30 @@ impl Leader {
         self.publish(news);
     }
 
-    fn record_rows(&mut self, run: &RunKey, state: &State, mut rows: Vec<RowKey>) {
-        rows.sort_unstable();
-        rows.dedup();
+    /// `batch` is written with them.
+    fn record_rows(&mut self, run: &RunKey, state: &State, mut rows: Vec<RowKey>, batch: Option<&EventBatch>) {
+        let bytes_min = self.context.config.excerpt_bytes_min;
+        let source = batch
+            .filter(|batch| batch.bytes.len() >= bytes_min && self.context.namespaces.has_feature(Feature::Excerpts))
+            .map(|batch| excerpt::Source::new(batch.first, &batch.bytes, bytes_min));
+        let excerpt = |row: &RowKey, value: &[u8]| source.as_ref()?.excerpt(value, state.event_in(row)?);
         let mut keys = state::Keys::of(run);
         let is_long = state.next_event_id() > self.context.config.inventory_events_min;
         let mut writes_core = rows.extract_if(.., |row| *row == RowKey::Core).count() > 0;
         self.cache.update(run, |entry| {
             entry.last_seq = self.next_seq;
+            if !entry.remnants.is_empty() {
+                Reached::RemnantStored.note();
+                rows.extend(mem::take(&mut entry.remnants));
+            }
+            rows.sort_unstable();
+            rows.dedup();
             for row in rows {
                 let (value, exists) = (state.encode_row(&row), entry.rows().contains_key(&row));
                 match &value {
-                    Some(value) => self.building.put(keys.of_row(&row), value),
+                    Some(value) => {
+                        self.building.put(keys.of_row(&row), excerpt(&row, value).as_deref().unwrap_or(value))
+                    }
                     None if exists => self.building.delete(keys.of_row(&row)),
                     // A row that never was, or is gone, needs no delete.
                     None => continue,
@@ -110,17 +124,8 @@ impl Leader {
         });
     }
 
-    /// The events of the decision are one value.
-    fn record_events(&mut self, run: &RunKey, state: &State, changes: &[Change]) {
-        let events = changes.iter().filter_map(|change| match change {
-            Change::Event(event) => Some(&**event),
-            _ => None,
-        });
-        let Some(first) = events.clone().next() else { return };
-        let last = events.clone().next_back().map_or(first.event_id, |event| event.event_id);
-        let bytes = wire::encode_history(events);
-        self.building.put(event::key(run, first.event_id), &bytes);
-        let batch = EventBatch { first: first.event_id, next: last + 1, bytes, seq: self.next_seq };
+    fn record_events(&mut self, run: &RunKey, state: &State, batch: EventBatch) {
+        self.building.put(event::key(run, batch.first), &batch.bytes);
         let come = if state.delete_after().is_some() { Come::End(batch.clone()) } else { Come::Events };
         self.building.after.changed.push((run.clone(), come));
         let (applied_seq, bytes_max) = (self.applied_seq, self.context.config.cache_history_bytes_max);

@@ -258,8 +258,7 @@ fn check_boundary(last: Option<&HistoryEvent>, fork: i64) -> Result<(), Fault> {
 
 /// Moves the events among the draft's changes into a batch of their own.
 fn take_events(draft: &mut Draft) -> Option<EventBatch> {
-    let first = draft.events().next()?.event_id;
-    let bytes = wire::encode_history(draft.events());
+    let batch = draft.batch(0)?;
     draft.changes.retain(|change| !matches!(change, Change::Event(_)));
-    Some(EventBatch { first, next: draft.state.next_event_id(), bytes, seq: 0 })
+    Some(batch)
 }

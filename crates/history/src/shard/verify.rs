@@ -8,11 +8,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::ops::Range;
 
+use base::Reached;
 use bytes::Bytes;
 use consensus::Writes;
 use execution::workflow::{RowKey, State};
-use storage::{Batch, Op, Scan};
+use storage::{Batch, KvError, Op, Scan};
 
+use super::excerpts;
 use super::leader::{Fault, Leader};
 use crate::run::RunKey;
 use crate::table::{pending, state};
@@ -84,9 +86,12 @@ impl Leader {
 
     fn verify_run(&self, run: &RunKey) -> Result<(), Fault> {
         let Some(entry) = self.cache.get(run) else { return Ok(()) };
-        let key = Bytes::copy_from_slice(&pending::key(run));
-        let stored = self.context.kv.get(&key)?.map(|row| (key.clone(), row));
-        let pending = self.unchecked.complete(&key, stored).remove(&key);
+        let get = |key: Vec<u8>| {
+            let key = Bytes::from(key);
+            let stored = self.context.kv.get(&key)?.map(|row| (key.clone(), row));
+            Ok::<_, KvError>(self.unchecked.complete(&key, stored).remove(&key))
+        };
+        let pending = get(pending::key(run))?;
         assert_eq!(pending.is_some(), entry.pending.exists, "the PENDING row of {run:?}");
         if let (Some(row), Some(state)) = (pending.filter(|row| !row.is_empty()), &entry.state) {
             assert_eq!(row, pending::encode(&state.durable_tasks()), "the PENDING row of {run:?}");
@@ -94,8 +99,12 @@ impl Leader {
         let prefix = state::prefix(run);
         let stored = self.context.kv.scan(&Scan::prefix(prefix.clone(), usize::MAX))?;
         let rows = self.unchecked.complete(&prefix, stored).into_iter();
-        let rows: BTreeMap<_, _> =
+        let mut rows: BTreeMap<_, _> =
             rows.map(|(key, value)| (state::row(&key[prefix.len()..]).expect("row keys decode"), value)).collect();
+        match Reached::unnoted(|| excerpts::make_whole(run, rows.iter_mut(), get)) {
+            Err(Fault::Caller(error)) => panic!("the excerpts of {run:?}: {error}"),
+            other => other?,
+        };
         match &entry.state {
             None => assert!(rows.is_empty(), "a deleted run has rows: {run:?}"),
             Some(state) => check(run, State::clone(state), rows),

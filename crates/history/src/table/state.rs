@@ -1,5 +1,5 @@
 //! Table STATE: `cell | 2 | ns | workflow id | run id | row key -> row`. The core gives both
-//! the row key and the row.
+//! the row key and the row; a large row may be stored as an [excerpt](super::excerpt).
 
 use execution::workflow::{RowKey, State};
 

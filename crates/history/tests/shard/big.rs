@@ -31,8 +31,8 @@ pub(crate) struct Counts {
     pub(crate) current_reads: AtomicUsize,
     pub(crate) state_reads: AtomicUsize,
     pub(crate) event_reads: AtomicUsize,
-    /// Of the values that scans have given.
-    pub(crate) scanned_bytes: AtomicUsize,
+    /// Of the values that were read.
+    pub(crate) read_bytes: AtomicUsize,
     /// Scans of history that look into all files.
     pub(crate) deep_event_reads: AtomicUsize,
     /// The same of states.
@@ -86,7 +86,9 @@ impl CountingKv {
 impl Kv for CountingKv {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, KvError> {
         self.note_read(key);
-        self.inner.get(key)
+        let value = self.inner.get(key)?;
+        self.counts.read_bytes.fetch_add(value.as_ref().map_or(0, Bytes::len), Ordering::Relaxed);
+        Ok(value)
     }
 
     fn scan(&self, scan: &Scan) -> Result<Pairs, KvError> {
@@ -110,7 +112,7 @@ impl Kv for CountingKv {
             let is_kept = |(at, (key, _)): &(usize, (Bytes, Bytes))| *at == 0 || key[2] == HISTORY_TABLE && at % 3 != 1;
             pairs = pairs.into_iter().enumerate().filter(is_kept).map(|(_, pair)| pair).collect();
         }
-        self.counts.scanned_bytes.fetch_add(pairs.iter().map(|(_, value)| value.len()).sum(), Ordering::Relaxed);
+        self.counts.read_bytes.fetch_add(pairs.iter().map(|(_, value)| value.len()).sum(), Ordering::Relaxed);
         Ok(pairs)
     }
 

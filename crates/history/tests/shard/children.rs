@@ -368,9 +368,9 @@ fn a_parent_keeps_the_payloads_of_a_child_only_until_that_has_started() {
         });
         world.live(async |life| {
             life.store().await;
-            world.counts.scanned_bytes.store(0, Ordering::Relaxed);
+            world.counts.read_bytes.store(0, Ordering::Relaxed);
             assert_eq!(life.client.describe("parent").await.unwrap().pending_children.len(), CHILDREN);
-            world.counts.scanned_bytes.load(Ordering::Relaxed)
+            world.counts.read_bytes.load(Ordering::Relaxed)
         })
     };
     let (small, large) = (read_bytes(1), read_bytes(1000));

@@ -16,6 +16,7 @@ const UNFORESEEN_MAX: usize = 130;
 fn world() -> World {
     let mut world = World::new();
     world.config.verify_rows = false;
+    world.config.excerpt_bytes_min = history::Config::default().excerpt_bytes_min;
     world.retention = SLEEP;
     world
 }

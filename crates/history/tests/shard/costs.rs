@@ -35,6 +35,7 @@ async fn run_one(life: &Life, id: &str) {
 fn a_workflow_with_one_activity() {
     let mut world = World::new();
     world.config.verify_rows = false;
+    world.config.excerpt_bytes_min = history::Config::default().excerpt_bytes_min;
     let counts = std::sync::Arc::clone(&world.counts);
     world.live(async |life| {
         // Not the start of the node.
@@ -57,36 +58,39 @@ fn a_workflow_with_one_activity() {
     });
 }
 
+/// Without excerpts, as before an upgrade is finalized, the state has it again where it is needed.
 #[test]
-fn an_input_is_stored_once_unless_another_run_may_be_started_with_it() {
+fn an_input_is_stored_once_also_if_another_run_may_be_started_with_it() {
     const INPUT_BYTES: usize = 100_000;
     let input = Some(Payloads { payloads: vec![Payload { data: vec![7; INPUT_BYTES], ..Payload::default() }] });
-    let world = World::new();
-    world.live(async |life| {
-        let written = || world.counts.written_bytes.load(Ordering::Relaxed);
-        for (id, retry_policy, cron, copies) in
-            [("plain", None, "", 1), ("retry", Some(RetryPolicy::default()), "", 2), ("cron", None, "@every 2s", 2)]
-        {
-            let before = written();
-            let request = StartWorkflowExecutionRequest {
-                input: input.clone(),
-                retry_policy,
-                cron_schedule: cron.into(),
-                workflow_run_timeout: Duration::from_secs(5).try_into().ok(),
-                ..life.client.start_request(id)
-            };
-            let first_run = life.client.start_with(request).await.unwrap().run_id;
-            tokio::time::sleep(Duration::from_secs(1)).await;
-            assert_eq!((written() - before) / INPUT_BYTES, copies, "{id}");
-            tokio::time::sleep(Duration::from_secs(10)).await;
-            let latest = life.client.events_of_run(id, "").await.remove(0).attributes;
-            let Some(Attributes::WorkflowExecutionStartedEventAttributes(start)) = latest else { panic!("{id}") };
-            assert!(start.input == input, "{id}");
-            assert_eq!(start.continued_execution_run_id == first_run, copies == 2, "{id}");
-            // Or its next runs would count for the next row.
-            let _ = life.client.terminate(id).await;
+    let kinds = [("plain", None, ""), ("retry", Some(RetryPolicy::default()), ""), ("cron", None, "@every 2s")];
+    for (id, retry_policy, cron) in kinds {
+        for has_excerpts in [true, false] {
+            let mut world = World::new();
+            world.config.excerpt_bytes_min = if has_excerpts { INPUT_BYTES } else { usize::MAX };
+            let first_run = world.live(async |life| {
+                let request = StartWorkflowExecutionRequest {
+                    input: input.clone(),
+                    retry_policy: retry_policy.clone(),
+                    cron_schedule: cron.into(),
+                    workflow_run_timeout: Duration::from_secs(5).try_into().ok(),
+                    ..life.client.start_request(id)
+                };
+                let first_run = life.client.start_with(request).await.unwrap().run_id;
+                life.store().await;
+                first_run
+            });
+            let copies = world.counts.written_bytes.load(Ordering::Relaxed) / INPUT_BYTES;
+            assert_eq!(copies, if has_excerpts || id == "plain" { 1 } else { 2 }, "{id}");
+            world.live(async |life| {
+                tokio::time::sleep(Duration::from_secs(10)).await;
+                let latest = life.client.events_of_run(id, "").await.remove(0).attributes;
+                let Some(Attributes::WorkflowExecutionStartedEventAttributes(start)) = latest else { panic!("{id}") };
+                assert!(start.input == input, "{id}");
+                assert_eq!(start.continued_execution_run_id == first_run, id != "plain", "{id}");
+            });
         }
-    });
+    }
 }
 
 #[test]

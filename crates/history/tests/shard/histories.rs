@@ -109,11 +109,11 @@ fn pages_end_by_their_bytes_and_read_little_more_than_they_show() {
             tokio::time::sleep(Duration::from_secs(5)).await;
             for is_back in [false, true] {
                 world.counts.event_reads.store(0, Ordering::Relaxed);
-                world.counts.scanned_bytes.store(0, Ordering::Relaxed);
+                world.counts.read_bytes.store(0, Ordering::Relaxed);
                 let all = if is_back { pages_back(&life.client, 100).await } else { pages(&life.client, 100).await };
                 let shown: usize = all.iter().flatten().map(HistoryEvent::encoded_len).sum();
                 let scans = world.counts.event_reads.load(Ordering::Relaxed);
-                let scanned = world.counts.scanned_bytes.load(Ordering::Relaxed);
+                let scanned = world.counts.read_bytes.load(Ordering::Relaxed);
                 let told = format!("{count}, {is_back}: {} pages, {scans} scans, {scanned} of {shown}", all.len());
                 assert!(all.concat().len() == count + 2 && all.len().abs_diff(pages_expected) <= 1, "{told}");
                 assert!(scans <= all.len() + 1 && scanned <= shown + shown / 10, "{told}");

@@ -68,9 +68,9 @@ fn a_run_is_read_without_most_of_its_receipts() {
         world.config.verify_rows = false;
         world.live(async |life| {
             sleep(SECOND).await;
-            let before = world.counts.scanned_bytes.load(Ordering::Relaxed);
+            let before = world.counts.read_bytes.load(Ordering::Relaxed);
             life.client.describe("w").await.unwrap();
-            world.counts.scanned_bytes.load(Ordering::Relaxed) - before
+            world.counts.read_bytes.load(Ordering::Relaxed) - before
         })
     };
     for aged in [aged_without_inventory, aged] {
@@ -87,9 +87,9 @@ fn one_whose_totals_an_older_version_has_dropped_is_read_whole_and_gets_them_bac
     let mut world = aged_without_inventory(100);
     (world.config.verify_rows, world.config.history_page_events_max) = (false, 10_000);
     let read = async |life: &Life| {
-        let before = world.counts.scanned_bytes.load(Ordering::Relaxed);
+        let before = world.counts.read_bytes.load(Ordering::Relaxed);
         life.client.describe("w").await.unwrap();
-        world.counts.scanned_bytes.load(Ordering::Relaxed) - before
+        world.counts.read_bytes.load(Ordering::Relaxed) - before
     };
     let repeat = async |client: &Client| {
         let before = client.history("w").await;

@@ -84,7 +84,7 @@ fn others_are_served_meanwhile_and_what_they_send_comes_along() {
         let (world, base) = world();
         world.live(async |life| {
             let client = &life.client;
-            let read = || world.counts.scanned_bytes.load(Ordering::Relaxed) / SIGNAL_BYTES;
+            let read = || world.counts.read_bytes.load(Ordering::Relaxed) / SIGNAL_BYTES;
             client.describe("w").await.unwrap();
             let (before, mut resetting) = (read(), pin!(reset(client, "w", "", fork, "r")));
             assert!(matches!(select(resetting.as_mut(), pin!(client.describe("w"))).await, Either::Right((Ok(_), _))));
@@ -164,7 +164,7 @@ fn of_signals_with_long_ids_the_new_run_knows_the_last_mebibyte() {
 fn no_more_is_read_while_the_store_lacks_what_went_ahead() {
     let (world, _) = world();
     world.live(async |life| {
-        let read = || world.counts.scanned_bytes.load(Ordering::Relaxed) / SIGNAL_BYTES;
+        let read = || world.counts.read_bytes.load(Ordering::Relaxed) / SIGNAL_BYTES;
         life.client.describe("w").await.unwrap();
         let (before, mut resetting) = (read(), pin!(reset(&life.client, "w", "", LAST_TASK, "r")));
         world.counts.is_full.store(true, Ordering::Relaxed);
@@ -206,7 +206,7 @@ fn a_node_prepares_two_at_a_time() {
         }
     });
     world.live(async |life| {
-        let read = || world.counts.scanned_bytes.load(Ordering::Relaxed) / SIGNAL_BYTES;
+        let read = || world.counts.read_bytes.load(Ordering::Relaxed) / SIGNAL_BYTES;
         join_all(ids.iter().map(async |id| life.client.describe(id).await.unwrap())).await;
         let (before, mut all) = (read(), pin!(join_all(ids.iter().map(|id| reset(&life.client, id, "", 17, "r")))));
         // Each that has a place reads what goes ahead at once, which is four signals, and waits for the store.

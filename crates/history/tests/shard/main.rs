@@ -22,6 +22,7 @@ mod costs;
 mod crash;
 mod crowds;
 mod dispatch;
+mod excerpts;
 mod failover;
 mod floods;
 mod histories;

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use temporalio_protos::temporal::api::common::v1::{Memo, Payload, Payloads};
+use temporalio_protos::temporal::api::common::v1::{Memo, Payload, Payloads, RetryPolicy};
 use temporalio_protos::temporal::api::history::v1::history_event::Attributes;
 use temporalio_protos::temporal::api::workflowservice::v1::StartWorkflowExecutionRequest;
 
@@ -95,6 +95,12 @@ fn sockets_are_looked_at_after_each_large_answer_also_if_it_has_no_room() {
 fn and_after_each_large_run_that_is_loaded() {
     let refused = async |client: &Client, id: &str| assert!(client.signal(id, "s").await.is_err());
     assert_eq!(most_at_once(with_memo, usize::MAX, refused), SHARDS);
+    // Its state is small, and an excerpt.
+    let with_retries = |start: &mut StartWorkflowExecutionRequest| {
+        with_input(start);
+        start.retry_policy = Some(RetryPolicy::default());
+    };
+    assert_eq!(most_at_once(with_retries, usize::MAX, refused), SHARDS);
 }
 
 #[test]

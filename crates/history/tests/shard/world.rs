@@ -116,7 +116,7 @@ impl World {
             entropy: Arc::new(SeededEntropy::new(7)),
             now: Mutex::new(Timestamp::from_millis(BORN * 1000)),
             ahead_millis: Arc::default(),
-            config: Config { verify_rows: true, inventory_events_min: 12, ..Config::default() },
+            config: Config { verify_rows: true, inventory_events_min: 12, excerpt_bytes_min: 32, ..Config::default() },
             retention: Duration::from_secs(3 * 24 * 3600),
         }
     }

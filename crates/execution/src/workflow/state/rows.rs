@@ -191,6 +191,17 @@ impl State {
         }
     }
 
+    /// The event whose payloads the row is likely to hold, too, right after that was applied.
+    #[must_use]
+    pub fn event_in(&self, row: &RowKey) -> Option<i64> {
+        match row {
+            RowKey::Start => Some(1),
+            RowKey::ActivityInput(id) | RowKey::ChildInput(id) | RowKey::SignalExternal(id) => Some(*id),
+            RowKey::Report => Some(self.core.next_event_id - 1),
+            _ => None,
+        }
+    }
+
     /// The stored form of a row; `None` when it must be deleted.
     #[must_use]
     pub fn encode_row(&self, key: &RowKey) -> Option<Bytes> {
