@@ -100,6 +100,8 @@ pub(crate) enum Part {
     Resets,
     /// Children and actions of schedules with large inputs, beside small workflows.
     Errands,
+    /// Activities with large inputs, done at once and after a restart.
+    Excerpts,
     /// Lists and counts with long or costly queries, beside other calls.
     Searches,
     /// Hundreds of costly counts at once, and other calls meanwhile.
@@ -174,6 +176,7 @@ pub(crate) fn bench(parts: &[Part], pairs: u32, binary: Option<PathBuf>) -> Resu
                 | Part::Chains
                 | Part::Resets
                 | Part::Errands
+                | Part::Excerpts
                 | Part::Fleets
                 | Part::Results
                 | Part::EveryCall
@@ -256,6 +259,7 @@ fn prepare(part: Part, binary: &Path) -> Result<(&'static str, Option<OsString>)
         Part::Chains => ("chains.py", None),
         Part::Resets => ("resets.py", None),
         Part::Errands => ("errands.py", None),
+        Part::Excerpts => ("excerpts.py", None),
         Part::Searches => ("searches.py", None),
         Part::Searchers => ("searchers.py", None),
         Part::Payloads => ("payloads.py", None),
