@@ -12,7 +12,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::metadata::proto::metadata_request::Change;
 use crate::metadata::proto::{JoinNode, NodeRecord, NodeState};
-use crate::{Namespaces, features};
+use crate::{Feature, Namespaces};
 
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// A leader of an older version may not write down what it does not know.
@@ -29,6 +29,8 @@ pub struct About {
     pub location: String,
     /// Of the program.
     pub version: String,
+    /// It says that it does not know these, as an older program would. For tests of upgrades.
+    pub lacks: Vec<Feature>,
 }
 
 /// One node, as group 0 knows it and this node sees it.
@@ -39,7 +41,7 @@ pub struct KnownNode {
     pub name: String,
     pub location: String,
     pub version: String,
-    /// What its program knows, by [`crate::Feature::name`].
+    /// What its program knows, by [`Feature::name`].
     pub features: Vec<String>,
     /// `host:port` of its peer listener.
     pub peer_address: String,
@@ -48,8 +50,14 @@ pub struct KnownNode {
 
 impl About {
     pub(crate) fn to_proto(&self) -> NodeAbout {
-        let Self { name, is_name_chosen, location, version } = self.clone();
-        NodeAbout { name, is_name_chosen, location, version, features: features::known() }
+        let Self { name, is_name_chosen, location, version, .. } = self.clone();
+        NodeAbout { name, is_name_chosen, location, version, features: self.features() }
+    }
+
+    /// What its program knows, by [`Feature::name`].
+    pub(crate) fn features(&self) -> Vec<String> {
+        let known = Feature::ALL.iter().filter(|feature| !self.lacks.contains(feature));
+        known.map(|feature| feature.name().to_owned()).collect()
     }
 
     /// Why the node must not start, if it was called something else before.
@@ -105,7 +113,7 @@ pub(crate) async fn keep_described(group_0: Namespaces, store: StoreId, peer_add
             *location == about.location
                 && *version == about.version
                 && *features == about.features
-                && node.peer_address == peer_address
+                && (peer_address.is_empty() || node.peer_address == peer_address)
                 && !name.is_empty()
         };
         // Before the cluster is born there is no record, and nothing to do.

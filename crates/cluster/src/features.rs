@@ -69,11 +69,6 @@ impl Feature {
     }
 }
 
-/// What this program knows.
-pub(crate) fn known() -> Vec<String> {
-    Feature::ALL.iter().map(|feature| feature.name().to_owned()).collect()
-}
-
 /// What all of them know, in the order of the first.
 pub(crate) fn common<'a>(mut nodes: impl Iterator<Item = &'a Vec<String>>) -> Vec<String> {
     let mut common = nodes.next().cloned().unwrap_or_default();
@@ -116,7 +111,7 @@ mod tests {
 
     #[test]
     fn names_are_told_apart_and_what_is_common_is_what_all_know() {
-        let names = known();
+        let names = Feature::ALL.map(Feature::name);
         assert!(names.iter().all(|name| names.iter().filter(|other| *other == name).count() == 1));
         let list = |names: &[&str]| names.iter().map(|&name| name.to_owned()).collect::<Vec<_>>();
         let nodes = [list(&["a", "b", "c"]), list(&["c", "a"]), list(&["a", "d", "c"])];

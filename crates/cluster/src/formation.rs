@@ -47,6 +47,8 @@ pub(crate) struct Formation {
     store: StoreId,
     members: BTreeSet<NodeId>,
     has_data: bool,
+    /// The features of this node's program.
+    known: Vec<String>,
     /// Nodes that joined later are in group 0.
     registry: Arc<Registry>,
     state: Mutex<State>,
@@ -70,12 +72,13 @@ impl Formation {
         (node, store): (NodeId, StoreId),
         members: &[Member],
         has_data: bool,
+        known: Vec<String>,
     ) -> Result<Arc<Self>, LoadError> {
         let roster = metadata::roster(kv)?;
         let state = Mutex::new(State { roster, ..State::default() });
         let members = members.iter().map(|member| member.id).collect();
         let changed = watch::Sender::new(());
-        Ok(Arc::new(Self { node, store, members, has_data, registry, state, changed }))
+        Ok(Arc::new(Self { node, store, members, has_data, known, registry, state, changed }))
     }
 
     /// Whether groups may run here.
@@ -208,11 +211,10 @@ impl Formation {
         (is_founder && is_complete).then(|| {
             let met = state.met.iter().filter(|(node, _)| self.members.contains(node));
             let stores = met.clone().map(|(&node, &(store, _))| (node, store)).chain([(self.node, self.store)]);
-            let known = features::known();
             Roster {
                 uid: Bytes::copy_from_slice(&entropy.bytes()),
                 stores: stores.map(|(node, store)| (node.0, bytes(store))).collect(),
-                features: features::common([&known].into_iter().chain(met.map(|(_, (_, features))| features))),
+                features: features::common([&self.known].into_iter().chain(met.map(|(_, (_, features))| features))),
             }
         })
     }

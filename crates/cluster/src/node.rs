@@ -172,6 +172,7 @@ impl Node {
             (config.node, store),
             &config.members,
             !wal.groups().is_empty(),
+            config.about.features(),
         )?;
         let peers = Peers::new(
             hello,

@@ -122,13 +122,13 @@ pub(crate) async fn for_cluster(
     shards: u32,
     (net, entropy): (&dyn Net, &dyn Entropy),
 ) -> Result<Found, NodeError> {
-    let JoinRequest { store_id, peer_address, .. } = request.clone();
+    let JoinRequest { store_id, peer_address, about, .. } = request.clone();
     let (wish, inbox) = (AtomicBool::new(false), founding.take_inbox());
     let this = || Waiting {
         store_id: store_id.clone(),
         peer_address: peer_address.clone(),
         wishes: wish.load(Ordering::Relaxed),
-        features: features::known(),
+        features: about.clone().unwrap_or_default().features,
     };
     let (joined, command) = tokio::select! {
         biased;
@@ -178,7 +178,7 @@ async fn ask_around(
     let mut complain_at = Instant::now() + WAITING_INTERVAL;
     loop {
         let mut waiting = BTreeMap::from([(request.store_id.clone(), request.peer_address.clone())]);
-        let mut programs = vec![features::known()];
+        let mut programs = vec![request.about.clone().unwrap_or_default().features];
         let (mut silent, mut is_wished) = (Vec::new(), command.is_some());
         let answers = join_all(addresses.iter().map(|address| knock(net, address, &request))).await;
         for (address, answer) in addresses.iter().zip(answers) {

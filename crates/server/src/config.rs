@@ -232,7 +232,7 @@ fn about(settings: &mut Settings) -> About {
     }
     let is_name_chosen = !name.is_empty();
     let name = if is_name_chosen { name } else { host_name().filter(|name| is_word(name)).unwrap_or_default() };
-    About { name, is_name_chosen, location, version: env!("CARGO_PKG_VERSION").to_owned() }
+    About { name, is_name_chosen, location, version: env!("CARGO_PKG_VERSION").to_owned(), lacks: Vec::new() }
 }
 
 /// Longer than any host name.

@@ -294,15 +294,18 @@ impl Table {
             Some(about) => about::describe(record, about, self.nodes.values()),
             None => Ok(record),
         };
-        if store_id.len() != size_of::<StoreId>() || peer_address.is_empty() {
+        let known = self.node_of_store(&store_id);
+        if store_id.len() != size_of::<StoreId>() || peer_address.is_empty() && known.is_none() {
             return Err(Error::InvalidArgument("a node joins with a store and a peer address".to_owned()));
         }
-        if let Some(node) = self.node_of_store(&store_id) {
+        if let Some(node) = known {
             return match node.state() {
                 NodeState::Removed => Err(Error::FailedPrecondition(format!(
                     "node {} was removed from the cluster, and its data directory with it: start with an empty one",
                     node.id
                 ))),
+                // One that is alone needs no address, and is upgraded like any other.
+                _ if peer_address.is_empty() => describe(node.clone()),
                 _ => describe(NodeRecord { peer_address, ..node.clone() }),
             };
         }

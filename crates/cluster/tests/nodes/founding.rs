@@ -3,11 +3,12 @@
 use std::sync::atomic::Ordering;
 
 use base::{NodeId, ShardId};
-use cluster::{Config, FoundError, Founding, Join, NodeError};
+use cluster::{Config, Feature, FoundError, Founding, Join, NodeError};
 use consensus::Role;
 use futures_util::future::join_all;
 
 use crate::harness::{Cluster, TestNode, deadline, number, start, until};
+use crate::upgrades::{NEW, older};
 
 /// The same file for each node, but for its own address and name.
 fn waiting(cluster: &mut Cluster, id: u64, expect: usize, listed: &[u64]) -> (Config, Founding) {
@@ -112,4 +113,18 @@ async fn a_cluster_is_founded_by_itself_when_as_many_wait_as_expected() {
     let (mut nodes, third) = tokio::join!(two, third);
     nodes.push(third);
     found(&mut cluster, nodes).await;
+}
+
+/// Whichever of them it is that founds it.
+#[tokio::test]
+async fn a_cluster_is_founded_without_what_one_of_its_founders_lacks() {
+    for lacking in 1..=3 {
+        let mut cluster = Cluster::new(0);
+        let configs: Vec<_> = (1..=3).map(|id| waiting(&mut cluster, id, 3, &[1, 2, 3]).0).collect();
+        let launch = |(id, config)| cluster.launch_on(id, if id == lacking { older(config) } else { config });
+        let nodes = join_all((1..).zip(configs).map(launch)).await;
+        found(&mut cluster, nodes).await;
+        let known = cluster.at(1).node.namespaces();
+        assert!(Feature::ALL.into_iter().all(|feature| known.has_feature(feature) == (feature != NEW)), "{lacking}");
+    }
 }

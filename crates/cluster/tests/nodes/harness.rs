@@ -281,7 +281,7 @@ impl Cluster {
     /// What a node says of itself.
     pub(crate) fn about(id: u64) -> About {
         let (name, location) = (format!("n{id}"), format!("region.zone-{id}"));
-        About { name, is_name_chosen: true, location, version: "1.0".to_owned() }
+        About { name, is_name_chosen: true, location, version: "1.0".to_owned(), lacks: Vec::new() }
     }
 
     pub(crate) fn config(&self, id: u64) -> Config {

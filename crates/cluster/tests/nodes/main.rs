@@ -12,3 +12,4 @@ mod metadata;
 mod placing;
 mod refusals;
 mod routing;
+mod upgrades;

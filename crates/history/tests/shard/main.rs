@@ -43,6 +43,7 @@ mod starts;
 mod tokens;
 mod toll;
 mod updates;
+mod upgrades;
 mod workflows;
 
 /// Runs the body of a test, after which a counter without labels has come to `expected`. Counters are of the whole process, so

@@ -36,6 +36,8 @@ fn on_slow_disk<T>(at_first: Duration, script: impl AsyncFnOnce(&Life) -> T) -> 
     world.config.history_page_events_max = 2 * SIGNALS as usize;
     world.disk.set_sync_latency(at_first);
     world.live(async |life| {
+        // The start is the fastest commit, and must find the log idle.
+        life.described().await;
         life.client.start("w").await;
         world.disk.set_sync_latency(SLOW);
         script(life).await

@@ -47,6 +47,7 @@ impl Clock for TestClock {
 pub(crate) struct World {
     pub(crate) node: NodeId,
     pub(crate) members: Vec<Member>,
+    pub(crate) about: cluster::About,
     pub(crate) shards: u32,
     pub(crate) disk: MemoryDisk,
     pub(crate) kv: MemoryKv,
@@ -109,6 +110,7 @@ impl World {
         Self {
             node: NodeId(1),
             members: vec![Member { id: NodeId(1), peer_address: String::new() }],
+            about: cluster::About::default(),
             shards: 2,
             disk: MemoryDisk::new(),
             kv: MemoryKv::new(),
@@ -154,7 +156,7 @@ impl World {
             cluster_id: "test".into(),
             members: self.members.clone(),
             join: None,
-            about: cluster::About::default(),
+            about: self.about.clone(),
             founding: None,
             listen: None,
             shards: self.shards,
@@ -225,6 +227,11 @@ impl Life {
 
     pub(crate) fn namespaces(&self) -> cluster::Namespaces {
         self.node.namespaces()
+    }
+
+    /// A new node writes down what it is, a moment after it is ready.
+    pub(crate) async fn described(&self) {
+        until(async || self.node.nodes().iter().all(|node| !node.name.is_empty())).await;
     }
 
     pub(crate) fn knows_namespace(&self) -> bool {

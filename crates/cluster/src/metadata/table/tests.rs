@@ -167,6 +167,7 @@ fn a_store_joins_once_and_no_id_is_given_twice() {
     // Again: nothing to do, or to another address.
     assert!(!write(&mut table, join(9, "c:1")).unwrap());
     assert!(write(&mut table, join(9, "d:1")).unwrap());
+    assert!(!write(&mut table, join(9, "")).unwrap(), "one that names none keeps its address");
     assert_eq!(table.node(NodeId(3)).unwrap().peer_address, "d:1");
     assert!(matches!(write(&mut table, join(5, "b:1")), Err(Error::FailedPrecondition(_))));
     assert!(matches!(write(&mut table, join(5, "")), Err(Error::InvalidArgument(_))));
