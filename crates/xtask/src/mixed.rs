@@ -1,7 +1,7 @@
 //! Two versions in one cluster: the commit before the formats last changed
 //! (`proto/previous`), and this tree. Three nodes of the old version are upgraded one after
 //! the other while `perpetuo bench` runs; then the upgrade is finalized, and the old version
-//! must stay outside. Takes minutes, mostly to build; not part of the gate.
+//! must stay outside. Last, `start-dev` goes on with data of the old version. Takes minutes, mostly to build; not part of the gate.
 
 use std::fs::{self, File};
 use std::net::TcpListener;
@@ -52,6 +52,10 @@ pub(crate) fn mixed(is_debug: bool) -> Result<()> {
     cluster.start(0, &new)?;
     cluster.wait_until_healthy()?;
     shell::say("mixed: both versions served together, and the old one stays outside after the upgrade");
+    (0..NODES).try_for_each(|node| cluster.stop(node))?;
+    cluster.start_alone(&old)?;
+    cluster.start_alone(&new)?;
+    shell::say("mixed: a server for development went on with the data of the old version");
     Ok(())
 }
 
@@ -105,6 +109,20 @@ impl Cluster {
         let child = command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()?;
         self.nodes[node] = Some(Running(child));
         Ok(())
+    }
+
+    /// `start-dev`, until it says where it serves.
+    fn start_alone(&mut self, binary: &Path) -> Result<()> {
+        let (port, path) = (self.ports[0][0].to_string(), self.directory.join("alone.log"));
+        let mut command = Command::new(binary);
+        command.args(["server", "start-dev", "--headless", "--port", &port, "--db-filename"]);
+        command.arg(self.directory.join("alone")).stdin(Stdio::null()).stdout(File::create(&path)?);
+        let running = self.nodes[0].insert(Running(command.spawn()?));
+        shell::until("the server to serve", || {
+            ensure!(running.0.try_wait()?.is_none(), "{} has ended", binary.display());
+            Ok(fs::read_to_string(&path)?.contains(&format!(":{port}")).then_some(()))
+        })?;
+        self.stop(0)
     }
 
     /// Politely, as an upgrade does it.
