@@ -59,7 +59,8 @@ const HINTS: &[(Planted, u64)] = &[
     (Planted::OneZone, 44),
     (Planted::VoteTooSoon, 36),
     (Planted::ListUnproved, 65),
-    (Planted::AckBeforeQuorum, 15),
+    (Planted::AckBeforeQuorum, 29),
+    (Planted::ReadUncommitted, 43),
     (Planted::FrontTooFar, 12),
 ];
 /// The invariants which say that something never happens,
