@@ -60,6 +60,8 @@ moments! {
     StartedInJointMembership,
     /// A copy was on its way to a node that died or had to leave.
     MoveGivenUp,
+    /// Features were switched on in a cluster that had served without them.
+    UpgradeFinalized,
     /// A follower took no entries for want of room.
     FollowerWithoutRoom,
     /// A request came again that had been carried out.

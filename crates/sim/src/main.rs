@@ -27,6 +27,7 @@ mod seeds;
 mod shortage;
 mod shrink;
 mod state;
+mod upgrade;
 mod users;
 mod watchdog;
 mod worker;

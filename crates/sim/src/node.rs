@@ -24,7 +24,7 @@ use crate::program::{has_long_resets, is_cramped};
 use crate::record::{Event, Record};
 use crate::run::{FOUNDERS, GRPC_PORT, node_name};
 use crate::shortage::Shortage;
-use crate::state;
+use crate::{state, upgrade};
 
 const PEER_PORT: u16 = 7234;
 pub(crate) const SHARDS: u32 = 2;
@@ -106,6 +106,7 @@ impl Life {
                 return Ok(());
             }
             never = watch_groups(&running, seed, index, &record) => match never {},
+            never = upgrade::finalize(running.node().namespaces(), seed) => match never {},
             () = operate(&running, moves, index, &record) => {}
             () = retire(&running) => {}
         }
@@ -193,6 +194,7 @@ async fn options(seed: u64, index: usize, life: u64, moves: Option<Moves>) -> Op
         ..Options::single(NodeId(index as u64 + 1))
     };
     options.about.location = zone(index);
+    options.about.lacks = upgrade::lacks(seed, index, life);
     // While nodes are updated one by one, some behave in the old way and some in the new one.
     let is_mixed = seed % 3 == 1;
     configure(&mut options, if is_mixed { seed ^ ((index as u64 + 1) << 32) ^ life } else { seed });
