@@ -62,7 +62,7 @@ async fn moved(world: &World, life: &Life, work: impl Future) -> [usize; 2] {
     [0, 1].map(|which| (after[which] - before[which]) / BYTES)
 }
 
-/// Waits for the first event that has any.
+/// Of the first event that has any, when the next leader has done its errands.
 async fn told(client: &Client, id: &str, payloads: fn(A) -> Option<Payloads>) -> Option<Payloads> {
     tokio::time::sleep(Duration::from_secs(5)).await;
     client.events_of_all_pages(id, "").await.into_iter().find_map(|event| payloads(event.attributes?))
